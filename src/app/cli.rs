@@ -10,7 +10,7 @@ mod help;
 mod line;
 mod options;
 mod parser;
-pub(crate) mod path;
+mod path;
 pub(super) mod reader;
 mod spec;
 mod subcommands;
@@ -26,7 +26,7 @@ pub(crate) use self::{
     grammar::{Given, Grammar, Group, Values, subcommand},
     line::Line,
     options::node_grammar,
-    parser::{PROGRAM_OPTIONS, Parser, parse_options},
+    parser::{COMMAND_OPTIONS, PROGRAM_OPTIONS},
     spec::{Spec, Times, operand, switch, value},
     subcommands::{
         Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe, Wake,
@@ -43,8 +43,7 @@ pub(crate) enum Exit {
     Usage(String),
 }
 
-/// Normalizes the arguments for argh: splits `--name=value` into `--name value` and `-vv` into `-v -v`, and
-/// replaces the alias `peer` by `run`.
+/// Normalizes the arguments for argh: splits `--name=value` into `--name value` and `-vv` into `-v -v`.
 pub(crate) fn split(args: &[String]) -> Vec<String> {
     let (args, for_program) = match args.first() {
         Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
@@ -58,10 +57,6 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
     };
     let mut words = Vec::with_capacity(args.len());
     for (at, arg) in args.iter().enumerate() {
-        if at == 0 && arg == "peer" {
-            words.push("run".into());
-            continue;
-        }
         // Everything after `--` is a text or is meant for another program, so it stays unchanged.
         if arg == "--" {
             words.extend_from_slice(&args[at..]);
@@ -129,14 +124,6 @@ pub(crate) fn ssh_option_words(word: &str) -> usize {
     // last: `-vp 22` has two words, and `-vp22` has one.
     let value_letter_at = letters.bytes().position(|letter| b"BDEFIJLOPQRSWbceilmopw".contains(&letter));
     1 + usize::from(value_letter_at.is_some_and(|at| at + 1 == letters.len()))
-}
-
-/// Parses one line of a configuration file as the options of a subcommand.
-#[cfg(test)]
-pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
-    let mut values = Values::new();
-    Line::new(line).add(mode, &mut values, &|_| Ok(()))?;
-    Ok(Box::new(NodeOptions::given(mode, &values)))
 }
 
 #[cfg(test)]

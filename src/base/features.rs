@@ -76,8 +76,7 @@ pub(crate) const HAS_BROWSERS: bool = WEB.is_built;
 /// database of earlier messages.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
-/// Support for leaves (small devices that reach a room through one member) and hubs (the members that serve
-/// them).
+/// Support for leaves and hubs.
 pub(crate) const LEAVES: Feature =
     Feature { name: "history", is_built: HISTORY.is_built && PAIRING.is_built, noun: "leaves" };
 

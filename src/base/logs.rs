@@ -191,7 +191,7 @@ fn utc(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let days = since.as_secs() / 86_400;
     let second = since.as_secs() % 86_400;
-    let (year, month, day) = date(days);
+    let (year, month, day) = date(days.cast_signed());
     let hour = second / 3600;
     let minute = second / 60 % 60;
     let second = second % 60;

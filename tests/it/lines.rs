@@ -142,11 +142,11 @@ fn a_known_field_of_the_wrong_type_is_refused() {
             assert!(answer.text("message").contains(&format!("'{name}'")), "{request}, {name}: {answer:?}");
         }
     }
-    let many_tags = format!(r#"{{"upgrade":"any","service":"a","tags":{:?}}}"#, ["arm"; 300]);
+    let many_tags = format!(r#"{{"upgrade":"any","service":"a","tags":{:?}}}"#, ["arm"; 1100]);
     for (line, code) in [
         (r#"{"cmd":"invite","room":"new","role":"member","once":"true"}"#, "bad_value"),
         (r#"{"upgrade":"any","service":"a","tags":"arm"}"#, "bad_value"),
-        (&many_tags, "bad_value"),
+        (&many_tags, "bad_json"),
         (r#"{"cmd":"send","text":"a","queue":true,"subject":""}"#, "bad_value"),
         (r#"{"cmd":"send","text":"a","queue":true,"retain":true}"#, "bad_command"),
         (r#"{"cmd":"send","text":"a","queue":true,"bytes":"YQ=="}"#, "bad_command"),

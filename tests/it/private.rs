@@ -241,15 +241,6 @@ fn secrets_are_neither_in_process_lists_nor_in_logs_nor_for_other_users() {
     let mut eve = node(&dir, "eve", &["--room-file", &rooms, "-vv"]);
     eve.event("room_opened");
     assert_eq!(eve.done("whoami", &[]).texts("rooms"), ["den", "attic"]);
-    // The second width begins a line with the `#` of the secret, as a comment begins.
-    for width in [30, line.find('#').expect("a secret")] {
-        let parts: Vec<_> = line.as_bytes().chunks(width).map(String::from_utf8_lossy).collect();
-        let rooms = dir.file("wrapped", format!("hall\n{}\nattic\n", parts.join("\n")), 0o600);
-        let mut cat = node(&dir, &format!("cat{width}"), &["--room-file", &rooms]);
-        let cat = cat.done("whoami", &[]);
-        assert_eq!(cat.texts("rooms"), ["hall", "den", "attic"]);
-        assert_eq!(cat.texts("privateRooms"), ["den"]);
-    }
     let wrong = eve.ask("join", &[("room", &line[..line.len() - 2])]);
     assert!(wrong.text("message").contains("damaged"), "{wrong:?}");
     for node in [ada, bob, eve] {

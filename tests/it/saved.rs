@@ -12,7 +12,7 @@ pub(crate) fn ways(text: &str) -> [Vec<u8>; 4] {
     [
         windows.clone().into(),
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
         text.replace('\n', "\r").into(),
     ]
 }
@@ -39,8 +39,7 @@ fn follower(dir: &Dir, room: &str, options: &[&str]) -> Program {
 #[test]
 fn the_files_of_a_node_mean_the_same_however_they_are_saved() {
     let peers = [(); 2].map(|()| Keypair::generate_ed25519().public().to_peer_id().to_string());
-    let config =
-        "```\n; mine\nNick: Zoë\u{a0}\n\nroom attic #upstairs\nroom = shed, yard\nno_stdin = false\n";
+    let config = "```\n; mine\nNick: Zoë\u{a0}\n\nroom attic #upstairs\nroom = shed\nROOM yard # outside\nno_stdin = false\n";
     let muted = format!("{} # loud\n\n{} \n", peers[0], peers[1]);
     for way in 0..4 {
         let dir = Arc::new(Dir::new());
@@ -69,6 +68,11 @@ fn an_error_of_a_file_names_file_line_and_cause() {
         ("--room-file", b"attic\rK\xfcche\r", "Windows-1252"),
         ("--room-file", b"\xff\xfed\0e\0n\0\n\0kitchen\n", "a mix with UTF-16"),
         ("--room-file", b"attic\nshed yard\n", "' '"),
+        ("--room-file", b"#\0\n\0d\0e\0n\0", "without a byte-order mark"),
+        ("--room-file", b"attic\nwarren:den?p&a=BMCo\nTQIG\n", "copy the whole line"),
+        ("--config", b"nick ada\nroom shed, yard\n", "repeat the line"),
+        ("--config", b"nick ada\nroom shed ; outside\n", "a comment begins with ' # '"),
+        ("--config", b"nick ada\npublish # Rules\n", "in quotes"),
         ("--config", b"nick ada\n[rooms]\n", "section"),
         ("--config", b"tcp-only\nquic-only\nnick ada\n", "cannot be used together"),
         ("--config", b"nick ada\nmqtt 127.0.0.1:1883\n", "needs a room"),
@@ -124,6 +128,10 @@ fn piped_lines_are_the_same_messages_however_they_are_saved() {
     assert_eq!(sub.next_line().as_deref(), Some(r"a\r\nb"));
     let mixed = piped(&dir, &["pub", "attic"], b"one\r\nt\0w\0o\0\r\0\n\0");
     assert!(mixed.stderr.contains("line 2") && mixed.stderr.contains("UTF-16"), "{mixed:?}");
+    for words in [&["pub", "attic"][..], &["pub", "attic", "--file", "-"]] {
+        let unmarked = piped(&dir, words, b"o\0n\0e\0\n\0");
+        assert!(unmarked.code != Some(0) && unmarked.stderr.contains("byte-order mark"), "{unmarked:?}");
+    }
     let ansi = piped(&dir, &["pub", "attic"], b"\nGr\xfc\xdfe\n");
     assert!(ansi.stderr.contains("line 2") && ansi.stderr.contains("Windows-1252"), "{ansi:?}");
 }

@@ -12,7 +12,7 @@ fn a_tilde_is_the_home_directory_unless_a_folder_has_that_name() {
         let mut command = warren(&dir);
         command.current_dir(dir.path(work)).args(words);
         let ended = finish_command(&dir, command);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        assert_eq!(ended.code, Some(if work == "old" { 2 } else { 0 }), "{ended:?}");
         ended.stderr
     };
     for folder in ["new", "old/~"] {
@@ -22,8 +22,9 @@ fn a_tilde_is_the_home_directory_unless_a_folder_has_that_name() {
     assert_eq!(id("new", &["run", "--check", "--config", &config]), "");
     assert!(id("old", &["id", "--identity=~/b.key"]).contains(&dir.path("b.key")));
     assert!(id("old", &["run", "--check", "--config", &config]).contains(&dir.path("said")));
+    assert!(id("old", &["id", "--identity=~bob/b.key"]).contains("write the whole path"));
     let exists = |name| Path::new(&dir.path(name)).exists();
-    assert_eq!(["a.key", "new/~", "b.key", "old/~/b.key"].map(exists), [true, false, false, true]);
+    assert_eq!(["a.key", "new/~", "b.key", "old/~/b.key"].map(exists), [true, false, false, false]);
 }
 
 #[test]

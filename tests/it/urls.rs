@@ -24,7 +24,6 @@ fn urls(line: &str) -> Vec<String> {
         format!("http://pi:8080/peer#{url}"),
         line.replace(':', "%3a"),
         encoded(line).replace("%3A", ":"),
-        encoded(&encoded(line)),
         encoded(&url),
         url,
     ]

@@ -1,7 +1,7 @@
 //! Runs *errands*: short blocking jobs that can hang, because a disk hangs or nobody reads the log output.
 //!
 //! One background thread runs the errands in order. The caller waits for each, so on a healthy machine an
-//! errand behaves like a function call. Once an errand exceeds a timeout, the *patience*, callers stop
+//! errand behaves like a function call. Once an errand exceeds a timeout, the patience, callers stop
 //! waiting until the thread has caught up.
 
 use std::{

@@ -18,7 +18,6 @@ use log::Level;
 use crate::{errands::Errands, limits, mutex::Mutex};
 
 /// Creates a [`Reporter`] for a [`FaultList`] that logs with the target of the calling module.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __faults {
     ($list:expr, $kind:expr) => {
@@ -178,21 +177,6 @@ impl FaultList {
     /// The macro `faults!` calls this with the log target of its module.
     pub fn reporter(&self, kind: Kind, target: &'static str) -> Reporter {
         Reporter { list: self.clone(), kind, target, level: Level::Warn }
-    }
-
-    /// Mirrors the current faults of another list, for as long as they are active there. The other list has
-    /// already logged them.
-    pub fn include(&self, other: &FaultList) {
-        for ActiveFault { kind, subject, message, .. } in other.active(Instant::now()) {
-            let other = other.clone();
-            let name = subject.clone();
-            let is_active = move || {
-                other.probe(Instant::now());
-                other.entries.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
-            };
-            // `shown(true)` logs at the info level, so that the warning is not repeated.
-            faults!(self, kind).shown_in_chat(true).begin_while(&subject, message, is_active);
-        }
     }
 
     /// Runs the probes, and ends the faults that have expired or whose cause is gone. The callbacks run on
@@ -379,16 +363,5 @@ mod tests {
             .for_each(|file| faults!(list, Kind::Damaged).begin(&file, String::new()));
         faults!(list, Kind::Identity).begin(&"key", String::new());
         assert_eq!(subjects(&list, Instant::now())[limits::FAULTS_OF_KIND..], ["key"]);
-    }
-
-    #[test]
-    fn a_list_has_the_faults_of_another_only_if_it_includes_them() {
-        let (own, other) = (FaultList::default(), FaultList::default());
-        faults!(other, Kind::NotCached).begin(&"token", String::new());
-        assert!(subjects(&own, Instant::now()).is_empty());
-        own.include(&other);
-        assert_eq!(subjects(&own, Instant::now()), ["token"]);
-        faults!(other, Kind::NotCached).end(&"token");
-        assert!(subjects(&own, Instant::now()).is_empty());
     }
 }

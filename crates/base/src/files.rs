@@ -14,6 +14,7 @@ use std::{
         unix::fs::{FileTypeExt, OpenOptionsExt},
     },
     path::Path,
+    time::Duration,
 };
 
 use rustix::{
@@ -21,7 +22,11 @@ use rustix::{
     fs::{Mode, OFlags},
 };
 
-use crate::{limits, spelling::is_quote};
+use crate::spelling::is_quote;
+
+/// How long to wait for more data from a configuration file that is a pipe. Its writer may be fetching a
+/// secret.
+const PIPE_WAIT: Duration = Duration::from_secs(10);
 
 /// Opens a regular file for reading. Other kinds of files are rejected, since they could block the node until
 /// something writes to them.
@@ -38,7 +43,7 @@ pub fn open(path: &Path) -> io::Result<fs::File> {
 ///
 /// # Errors
 /// Any error of the file system. [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for
-/// [`limits::PIPE_WAIT`], and [`io::ErrorKind::UnexpectedEof`] if the pipe was empty: it can be read only
+/// `PIPE_WAIT`, and [`io::ErrorKind::UnexpectedEof`] if the pipe was empty: it can be read only
 /// once.
 pub fn read_any(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut file = open_any(path)?;
@@ -51,7 +56,7 @@ pub fn read_any(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut buffer = [0; 4096];
     while bytes.len() as u64 <= max_bytes {
         // Poll first: reading a named pipe that has no writer yet would report the end of the file.
-        let wait = Timespec { tv_sec: limits::PIPE_WAIT.as_secs().cast_signed(), tv_nsec: 0 };
+        let wait = Timespec { tv_sec: PIPE_WAIT.as_secs().cast_signed(), tv_nsec: 0 };
         if poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&wait))? == 0 {
             let why = format!("it is a pipe, to which nothing was written for {} s", wait.tv_sec);
             return Err(io::Error::new(io::ErrorKind::TimedOut, why));

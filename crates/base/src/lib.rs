@@ -1,4 +1,5 @@
-//! Code that `warren`, `warren-net` and `warren-gossip` share: timers, rate limits, small maps, state files and logging.
+//! Code that `warren`, `warren-net` and `warren-gossip` share: timers, rate limits, small maps, state files
+//! and logging.
 //!
 //! **This crate has no API.** Any release may change it, so its users depend on an exact version.
 #![doc(hidden)]

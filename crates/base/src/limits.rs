@@ -1,7 +1,4 @@
 //! Shared limits of state files, background work, faults and typed addresses.
-//!
-//! A *state file* holds a part of the node's state between starts. A *fault* is a current problem that the
-//! node reports until its cause is gone.
 
 use std::time::Duration;
 
@@ -10,10 +7,6 @@ pub const LINES_READ_BYTES: usize = 64 * 1024;
 
 /// Interval between attempts to take a file lock, which another starting node may hold for a moment.
 pub const CONTROL_LOCK: Duration = Duration::from_millis(50);
-
-/// How long to wait for more data from a configuration file that is a pipe. Its writer may be fetching a
-/// secret.
-pub const PIPE_WAIT: Duration = Duration::from_secs(10);
 
 /// How long the node waits for a background job that does not sync a file to disk: enough for a thread to be
 /// scheduled on a busy machine.
@@ -30,24 +23,16 @@ pub const FAULT_LAPSE: Duration = Duration::from_secs(60 * 60);
 /// Default time for which a room's messages are kept.
 pub const HISTORY_AGE: Duration = Duration::from_secs(72 * 60 * 60);
 
-/// Upper bound on the time from a disk's recovery until a write that had failed is stored. Despite the name,
-/// it holds for all state files, since `STORE_RETRY_MOST` is derived from it.
-pub const PRIVATE_SAVE_RETRY: Duration = Duration::from_secs(60);
-
 /// Initial pause before a failed write is retried. It doubles with each failure.
 pub const STORE_RETRY: Duration = Duration::from_secs(2);
 
 /// Maximum pause before a failed write is retried, so that a fault ends within a minute after its cause.
-pub const STORE_RETRY_MOST: Duration = Duration::from_secs(PRIVATE_SAVE_RETRY.as_secs() / 2);
+pub const STORE_RETRY_MOST: Duration = Duration::from_secs(30);
 
 /// How long an operation on a state file may take before the disk counts as failed. An SD card can stall for
 /// a few seconds. But a node has only 10 s to stop, and needs some of them for other disks and for its
 /// goodbye messages.
 pub const DISK_SILENCE: Duration = Duration::from_secs(6);
-
-/// Interval at which a watchdog checks the operations that wait for a disk. Once a disk counts as failed,
-/// each further write to it fails at the next check, without waiting for `DISK_SILENCE` again.
-pub const DISK_LOOK: Duration = Duration::from_millis(100);
 
 /// How long the node's event loop waits for a file to be written before it continues. Flash may take a
 /// second, and `status` has to answer within two.

@@ -6,7 +6,6 @@ use std::{fmt, panic::Location};
 use log::{Level, Record};
 
 /// Logs at a given level, with the caller's module as the target.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __log_at {
     ($level:expr, $($text:tt)+) => {
@@ -15,22 +14,18 @@ macro_rules! __log_at {
         }
     };
 }
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __log_warn {
     ($($text:tt)+) => { $crate::logs::at!(::log::Level::Warn, $($text)+) };
 }
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __log_info {
     ($($text:tt)+) => { $crate::logs::at!(::log::Level::Info, $($text)+) };
 }
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __log_debug {
     ($($text:tt)+) => { $crate::logs::at!(::log::Level::Debug, $($text)+) };
 }
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __log_trace {
     ($($text:tt)+) => { $crate::logs::at!(::log::Level::Trace, $($text)+) };

@@ -131,7 +131,6 @@ pub fn drop_cached(file: &File) {
 
 /// Registers a waker for the next measurement that finds the memory full. It is for a task that has a
 /// [`Share`] and may sleep while others fill the memory. Only one waker is kept.
-#[allow(dead_code, reason = "only the MQTT server uses it")]
 pub fn wake_when_full(waker: &Waker) {
     METER.lock().waker = Some(waker.clone());
 }

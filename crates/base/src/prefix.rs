@@ -63,7 +63,6 @@ impl Prefix {
 
     /// Whether `ip` is the network address or the broadcast address, which no machine has. Only networks of more than
     /// two IPv4 addresses have these (RFC 3021).
-    #[doc(hidden)]
     pub fn is_network_or_broadcast(&self, ip: IpAddr) -> bool {
         match (self.ip, ip) {
             (IpAddr::V4(first), IpAddr::V4(ip)) if self.len < 31 => {

@@ -73,16 +73,9 @@ pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     Some((host.into(), port.map(|port| port.trim().into())))
 }
 
-/// Decodes percent-encoding. Returns `None` if an escape is malformed or the result is not UTF-8.
+/// Decodes percent-encoding. Returns `None` if the result is not UTF-8.
 pub fn decode_percent(word: &str) -> Option<String> {
-    let mut parts = word.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).filter(|hex| hex.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
-        bytes.push(u8::from_str_radix(byte, 16).ok()?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok()
+    percent_encoding::percent_decode_str(word).decode_utf8().ok().map(String::from)
 }
 
 /// Parses an IP address. `localhost` is the IPv4 loopback address, and `*` or an empty host is `0.0.0.0`.

@@ -1,5 +1,5 @@
-//! Stores a node's state files, which lie beside the file with its key. A *fault* is a problem that the node
-//! reports to the user until its cause is gone. [`StateFile`] applies one policy to all state files:
+//! Stores a node's state files, which lie beside the file with its key. [`StateFile`] applies one policy to all
+//! of them:
 //!
 //! - A write is atomic, and runs on a thread. Callers can wait for its result. A failed write is reported as a
 //!   fault, and is retried until it succeeds or a later write replaces it.

@@ -1,8 +1,8 @@
 //! Decodes text files and streams, as editors, shells and spreadsheets write them.
 //!
-//! Text is UTF-8 or UTF-16, with or without a byte-order mark, and its lines end with LF, CRLF or CR. Any
-//! other encoding is rejected, since it would have to be guessed. In a file, white space around a line, empty
-//! lines and comments are ignored. The lines of a stream may be messages, so they keep all of those.
+//! Text is UTF-8, or UTF-16 with a byte-order mark, and its lines end with LF, CRLF or CR. Any other encoding
+//! is rejected, since it would have to be guessed. In a file, white space around a line, empty lines and
+//! comments are ignored. The lines of a stream may be messages, so they keep all of those.
 
 mod encoding;
 mod stream;
@@ -10,14 +10,20 @@ mod stream;
 use std::{borrow::Cow, path::Path};
 
 pub use self::{
-    encoding::{continuation, is_utf16, to_utf8},
+    encoding::{continuation, to_utf8},
     stream::Splitter,
 };
 use crate::files;
 
 /// The error text for input in an unsupported encoding. It follows "is" or "it is".
-pub const NOT_TEXT: &str =
-    "not UTF-8, but perhaps Windows-1252 (ANSI), a mix with UTF-16, or binary; save it as UTF-8";
+pub const NOT_TEXT: &str = "not UTF-8, but perhaps Windows-1252 (ANSI), UTF-16 without a byte-order mark, a mix with \
+    UTF-16, or binary data with a NUL; save it as UTF-8";
+
+/// Returns the bytes as a text, if they are UTF-8 without a NUL. UTF-16 that lacks its mark can be valid UTF-8,
+/// but has NULs.
+pub fn as_text(bytes: &[u8]) -> Option<&str> {
+    if bytes.contains(&0) { None } else { str::from_utf8(bytes).ok() }
+}
 
 /// Reads a file or a pipe of at most `max_bytes`, as [`decode`] does.
 ///

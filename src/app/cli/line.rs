@@ -1,11 +1,6 @@
 //! Parses one line of a configuration file into the options of a node, for [`crate::app::config`].
 //!
-//! A line has a name and a value, separated by blanks, `=` or `:`. A value that is valid as written is used
-//! unchanged. Only an invalid value is parsed again, as a list or as a value with a comment. Thus
-//! `nick Ada #1` sets the nickname `Ada #1`, but `room den #1` names the room `den`.
-//!
-//! `TABLE` (in `table.rs`) has one *row* for each option of a node, and `Values` is a list of row indices
-//! with their values. `Mode` says whether the options are those of `warren run` or of `warren relay`.
+//! A line has a name and a value, separated by blanks, `=` or `:`, and may end with a comment.
 
 use super::{
     Exit,
@@ -14,7 +9,7 @@ use super::{
     spec::{Mode, Times},
     table::{NodeOptions, TABLE},
 };
-use crate::base::text_input::{cut_comment, without_comment};
+use crate::base::{model::spelling::keyword, text_input::cut_comment};
 
 /// The rows of a switch and of its opposite, such as `remember` and `no-remember`. Either may not exist.
 #[derive(Clone, Copy)]
@@ -45,17 +40,14 @@ impl<'a> Line<'a> {
         // A value may begin with a colon, as `:8080` does.
         let has_separator = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
         let written = rest[usize::from(has_separator)..].trim_start();
-        // For these options, a value that begins with `#` is text, as it was in 0.1. In place of a path or an
-        // address it more likely means that the value is missing, which remains an error.
-        let is_text = matches!(name.as_str(), "nick" | "publish" | "room") && rest.starts_with('#');
         let inside_quotes = quoted(written);
-        let value = inside_quotes.or(before_comment(written)).or(is_text.then_some(rest));
+        let value = inside_quotes.or_else(|| before_comment(written, is_free_text(&name)));
         Line { name, value, is_quoted: inside_quotes.is_some() }
     }
 
     /// Parses the line and appends its values to `all`, the values of the earlier lines.
     ///
-    /// Returns the value if it was used as written but looks like a list or seems to have a comment.
+    /// Returns the value if it is valid, but looks like a list or seems to have a comment.
     pub(crate) fn add(&self, mode: Mode, all: &mut Values, check: Check<'_>) -> Result<Option<&str>, String> {
         let row = |name: &str| {
             let field = name.replace('-', "_");
@@ -73,11 +65,12 @@ impl<'a> Line<'a> {
         let row_with_value = named_row.filter(|at| TABLE[*at].value.is_some());
         match (row_with_value, self.value) {
             (Some(at), Some(value)) => self.add_value(mode, at, value, all, check),
+            (Some(_), None) => Err(format!("'{name}' has no value; put one that begins with '# ' in quotes")),
             (None, _) if named_row.is_some() || opposite_row.is_some() => {
                 self.add_switch(mode, SwitchRows { on: named_row, off: opposite_row }, all, check)?;
                 Ok(None)
             }
-            // The parser produces the error message for an unknown name or a missing value.
+            // The parser produces the error message for an unknown name.
             _ => self.parse(mode, None).map(|_| None),
         }
     }
@@ -102,8 +95,8 @@ impl<'a> Line<'a> {
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<(), String> {
-        let word = self.value.filter(|value| !value.starts_with('#')).map_or("yes", without_trailers);
-        let (row, times) = match word.to_ascii_lowercase().as_str() {
+        let word = self.value.filter(|value| !value.starts_with('#')).unwrap_or("yes");
+        let (row, times) = match keyword(word).as_str() {
             "yes" | "true" | "on" | "1" => (rows.on, 1),
             "no" | "false" | "off" | "0" => (rows.off, 1),
             "2" if self.name == "verbose" => (rows.on, 2),
@@ -131,42 +124,25 @@ impl<'a> Line<'a> {
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<Option<&str>, String> {
-        let mut add = |value: &str| -> Result<(), String> {
-            let values = self.parse(mode, Some(value))?;
-            check(NodeOptions::given(mode, &values))?;
-            all.extend(values);
-            Ok(())
-        };
-        if self.is_quoted || self.name == "publish" {
-            return add(value).map(|()| None);
-        }
-        let trimmed = without_trailers(value);
+        let is_literal = self.is_quoted || self.name == "publish";
         let may_repeat = TABLE[at].times == Times::Many;
-        let inside_brackets =
-            if may_repeat { trimmed.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
-        // `check` cannot validate these two options without the other lines, but neither may contain blanks.
-        let has_forbidden_blank =
-            matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
-        // A comma in an invitation (`warren:...`) does not make a list.
-        let has_list_comma = may_repeat && trimmed.contains(',') && !trimmed.contains("warren:");
-        let is_list = inside_brackets.is_some() || has_list_comma;
-        // First try the value as it is written.
-        if !has_forbidden_blank && add(value).is_ok() {
-            // In `operator room #ops`, the `#` after the word `room` begins a room's name, not a comment.
-            let may_have_trailer = trimmed != value && !trimmed.ends_with("room");
-            return Ok((is_list || may_have_trailer).then_some(value));
-        }
-        // Then try it without its trailers, and item by item if it is a list.
-        for item in inside_brackets.unwrap_or(trimmed).split(|c| c == ',' && is_list).map(str::trim) {
-            add(quoted(item).unwrap_or(item)).map_err(|why| {
-                if may_repeat && item.contains(' ') {
-                    why + "; for several values, repeat the line"
-                } else {
-                    why
-                }
-            })?;
-        }
-        Ok(None)
+        // A comma in an invitation does not make a list.
+        let has_comma = value.contains(',') && !value.contains("warren:");
+        let is_list = may_repeat && (has_comma || (value.starts_with('[') && value.ends_with(']')));
+        let has_comment = before_comment(value, false) != Some(value)
+            || value.ends_with([';', ','])
+            || [" ;", "\t;", " // "].iter().any(|mark| value.contains(mark));
+        let values = self.parse(mode, Some(value))?;
+        check(NodeOptions::given(mode, &values)).map_err(|why| match value {
+            _ if is_literal => why,
+            _ if has_comment => why + "; a comment begins with ' # '",
+            _ if is_list || (may_repeat && value.contains(' ')) => {
+                why + "; for several values, repeat the line"
+            }
+            _ => why,
+        })?;
+        all.extend(values);
+        Ok((!is_literal && (is_list || has_comment)).then_some(value))
     }
 }
 
@@ -188,22 +164,24 @@ fn quoted(value: &str) -> Option<&str> {
     (rest.is_empty() || rest.starts_with('#')).then_some(inside)
 }
 
-/// Returns the text before the first `#` that has white space on both sides, or `None` if that text is empty.
-fn before_comment(value: &str) -> Option<&str> {
-    let is_edge = |c: Option<char>| c.is_none_or(char::is_whitespace);
-    let value = cut_comment(value, |before, after| {
-        is_edge(before.chars().next_back()) && is_edge(after.chars().next())
-    });
-    Some(value.trim_end()).filter(|value| !value.is_empty())
+/// Whether the value of an option is or contains a text or a path, any word of which may begin with `#`.
+fn is_free_text(name: &str) -> bool {
+    matches!(name, "nick" | "publish" | "skipped" | "allow-files" | "accept-files")
+        || TABLE.iter().any(|spec| spec.is_path() && spec.name() == name)
 }
 
-/// Strips the trailers that other file formats allow after a value: a comment, a semicolon or a comma.
-fn without_trailers(value: &str) -> &str {
-    let mut value = without_comment(value);
-    for mark in [" ;", "\t;", " // "] {
-        value = value.split_once(mark).map_or(value, |(before, _)| before);
-    }
-    value.trim_end_matches([';', ',']).trim_end()
+/// Returns the text before a comment, or `None` if that text is empty.
+///
+/// A `#` that is a word of its own begins a comment. Unless the value `is_free_text`, so does a later word that
+/// begins with `#`, except for a room's name as in `operator room #ops`.
+fn before_comment(value: &str, is_free_text: bool) -> Option<&str> {
+    let is_edge = |c: Option<char>| c.is_none_or(char::is_whitespace);
+    let value = cut_comment(value, |before, after| {
+        let previous_word = before.split_whitespace().next_back();
+        let may_be_value = is_free_text || previous_word.is_none_or(|word| word.eq_ignore_ascii_case("room"));
+        is_edge(before.chars().next_back()) && (is_edge(after.chars().next()) || !may_be_value)
+    });
+    Some(value.trim_end()).filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]

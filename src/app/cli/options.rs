@@ -1,6 +1,6 @@
 //! Operations on [`NodeOptions`] that are driven by the table in `table.rs`.
 //!
-//! They parse the options, merge the command line over a configuration file, find the changes that a reload
+//! They fill in the options, merge the command line over a configuration file, find the changes that a reload
 //! can apply, and reject options whose feature this build lacks.
 //!
 //! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`.
@@ -36,12 +36,6 @@ impl NodeOptions {
         let mut options = Self::new(mode);
         fill(&mut options.fields_mut(), values);
         options
-    }
-
-    /// Parses the words that follow the name of the subcommand.
-    #[cfg(test)]
-    pub(crate) fn parse(mode: Mode, words: &[&str]) -> Result<Box<Self>, super::Exit> {
-        Ok(Box::new(Self::given(mode, &node_grammar(mode).parse(words)?.own)))
     }
 
     /// Overrides these options with `later` ones. The values of a repeatable option are concatenated.

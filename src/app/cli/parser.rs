@@ -1,16 +1,9 @@
 //! Splits the words of a subcommand into options and operands, which `reader.rs` then checks.
 //!
-//! For a table that a macro declares, `parser!` generates a struct that argh parses. The table of a node's
-//! commands (`frontend/commands/table.rs`) is a value, from which no struct can be derived, so that table uses
-//! [`parse_options`].
-//!
-//! A *table* lists the arguments of a command, with one *row* for each, such as
-//! `nick: Option<String> = value("name");`. The right side builds a `Spec` with the functions in `spec.rs`.
-//! An *operand* is a positional argument.
+//! `parser!` generates a struct that argh parses from a table of arguments. Each row of such a table, as
+//! `nick: Option<String> = value("name");`, builds a `Spec` with the functions in `spec.rs`.
 
 use argh::EarlyExit;
-
-use super::spec::{Spec, Times};
 
 /// Parses the words that follow the name of a subcommand.
 pub(crate) type Parser = fn(&[&str]) -> Result<Parsed, EarlyExit>;
@@ -85,52 +78,38 @@ pub(super) const NO_OPTIONS: Parser = parser! {};
 /// The parser of the words before the subcommand.
 pub(crate) const PROGRAM_OPTIONS: Parser = parser! { version: bool = switch().short('V'); };
 
-/// Parses words by a list of options, with the rules and the error texts of argh.
-///
-/// `known` may have several options of one name. They must agree on whether the option takes a value.
-pub(crate) fn parse_options(known: &[&Spec], words: &[&str]) -> Result<Parsed, EarlyExit> {
-    let mut options: Vec<(&'static str, Vec<String>)> = Vec::new();
-    let mut operands = Vec::new();
-    let mut words = words.iter().copied();
-    while let Some(word) = words.next() {
-        match word {
-            "-h" | "--help" | "--help-all" => {
-                return Err(EarlyExit { output: String::new(), status: Ok(()) });
-            }
-            "--" => operands.extend(words.by_ref().map(String::from)),
-            _ if !word.starts_with('-') => operands.push(word.into()),
-            _ => {
-                let Some(spec) = known.iter().find(|spec| spec.matches(word)) else {
-                    return Err(format!("Unrecognized argument: {word}\n").into());
-                };
-                // The options are sorted by name, so their order on the command line has no effect on the result.
-                let at = options.iter().take_while(|(field, _)| *field < spec.field).count();
-                if options.get(at).is_none_or(|(field, _)| *field != spec.field) {
-                    options.insert(at, (spec.field, Vec::new()));
-                }
-                let values = &mut options[at].1;
-                if spec.is_switch() {
-                    // One empty value means that the switch is set.
-                    *values = vec![String::new()];
-                    continue;
-                }
-                let value =
-                    words.next().ok_or_else(|| format!("No value provided for option '{word}'.\n"))?;
-                let may_repeat = known.iter().any(|spec| spec.matches(word) && spec.times == Times::Many);
-                if !may_repeat && !values.is_empty() {
-                    return Err(duplicate(word, value).into());
-                }
-                values.push(value.into());
-            }
-        }
-    }
-    Ok(Parsed { options, operands })
-}
-
-/// Returns argh's error message for an option that is given twice.
-pub(super) fn duplicate(option: &str, value: &str) -> String {
-    format!("Error parsing option '{option}' with value '{value}': duplicate values provided")
-}
+/// The parser of all commands for a running node (`frontend/commands/table.rs`), with the options of all of
+/// them. Each command's grammar then rejects the options of the others, and those that must not repeat.
+pub(crate) const COMMAND_OPTIONS: Parser = parser! {
+    accept: Vec<String> = value();
+    all: bool = switch();
+    cancel: Vec<String> = value();
+    control: Vec<String> = value();
+    copy: bool = switch();
+    count: Vec<String> = value().short('c');
+    delete: bool = switch();
+    dir: Vec<String> = value();
+    force: bool = switch();
+    json: bool = switch();
+    keep: Vec<String> = value();
+    keep_invitation: bool = switch();
+    name: Vec<String> = value();
+    names: bool = switch();
+    new_code: bool = switch();
+    no_wait: bool = switch();
+    original: bool = switch();
+    own: bool = switch();
+    peer: Vec<String> = value();
+    remove: Vec<String> = value();
+    room: Vec<String> = value();
+    state_dir: Vec<String> = value();
+    subject: Vec<String> = value();
+    timeout: Vec<String> = value();
+    undo: bool = switch();
+    wait: Vec<String> = value();
+    yes: bool = switch();
+    words: Vec<String> = operand();
+};
 
 /// Declares `NodeOptions`, `TABLE` and `PARSER`.
 ///

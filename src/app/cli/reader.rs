@@ -9,7 +9,6 @@ use super::{
     Exit,
     grammar::{Given, Grammar, closest_match},
     help,
-    parser::duplicate,
     spec::{Spec, Times},
 };
 use crate::{
@@ -21,8 +20,8 @@ impl Grammar {
     /// Parses the words that follow the name of this subcommand, or of the program.
     pub(crate) fn parse(self, words: &[&str]) -> Result<Given, Exit> {
         let mut line = CommandLine::new(self);
-        let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Invalid)) {
-            Ok(()) => return Ok(line.into_given()),
+        let why = match line.read(words).and_then(|()| line.finish().map_err(Stop::Invalid)) {
+            Ok(()) => return Ok(line.given),
             Err(Stop::Help) => {
                 return Err(Exit::Help(help::text(
                     &line.name(),
@@ -181,36 +180,35 @@ impl CommandLine {
         // The parser misses some duplicates: it sees one level of subcommands at a time, and lets an option
         // repeat if any of the commands that it serves allows that.
         if spec.times != Times::Many && values.iter().any(|(other, _)| *other == at) {
-            return Err(duplicate(&option, value));
+            return Err(format!(
+                "Error parsing option '{option}' with value '{value}': duplicate values provided"
+            ));
         }
         values.push((at, value.into()));
         Ok(())
     }
 
-    /// Fails if a required operand or subcommand is missing.
-    fn check_complete(&self) -> Result<(), String> {
+    /// Fails if a required operand or subcommand is missing, and otherwise normalizes each value.
+    fn finish(&mut self) -> Result<(), String> {
         if let Some(operand) = self.operand().filter(|operand| operand.times == Times::Once) {
             return Err(format!("<{}> is missing: {}", operand.field, operand.help));
         }
         let names: Vec<&str> = (self.grammar.commands)().iter().map(|command| command.name).collect();
-        if names.is_empty() { Ok(()) } else { Err(format!("a subcommand is missing: {}", names.join(", "))) }
-    }
-
-    /// Returns the result, with each value normalized: `~` is expanded in paths, and keywords get their
-    /// canonical spelling.
-    fn into_given(self) -> Given {
-        let CommandLine { grammar, mut given, .. } = self;
+        if !names.is_empty() {
+            return Err(format!("a subcommand is missing: {}", names.join(", ")));
+        }
+        let CommandLine { grammar, given, .. } = self;
         for (values, specs) in [(&mut given.own, grammar.specs), (&mut given.shared, grammar.shared)] {
             for (at, value) in values {
                 if let Some(spec) = specs.get(*at) {
-                    *value = spec.normalize(value);
+                    *value = spec.normalize(value)?;
                     if spec.field == "state_dir" {
                         given.state_dir = Some(value.clone());
                     }
                 }
             }
         }
-        given
+        Ok(())
     }
 
     /// Returns the command so far, such as `warren ctl send`.

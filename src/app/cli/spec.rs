@@ -199,16 +199,13 @@ impl Spec {
     }
 
     /// Normalizes a value: expands `~` in a path, and gives one of the `choices` its canonical spelling.
-    pub(super) fn normalize(&self, value: &str) -> String {
+    pub(super) fn normalize(&self, value: &str) -> Result<String, String> {
         if self.is_path() {
             return path(value);
         }
         let word = spelling::keyword(value);
-        if !word.is_empty() && self.choices.split(' ').any(|choice| choice == word) {
-            word
-        } else {
-            value.into()
-        }
+        let is_choice = !word.is_empty() && self.choices.split(' ').any(|choice| choice == word);
+        Ok(if is_choice { word } else { value.into() })
     }
 
     /// Whether `arg` is the long or the short name of this option.

@@ -10,16 +10,16 @@ use super::{
 };
 use crate::base::features;
 
-/// Like `arguments!`, for a command that may run its own node. `..PEER_OPTIONS;` expands to the options by which
-/// that node finds peers.
-macro_rules! arguments_with_peers {
+/// Like `arguments!`, for a command that uses a node. `..NODE_OPTIONS;` expands to the options that select the
+/// running node, and `..PEER_OPTIONS;` to those by which a node that the command runs itself finds peers.
+macro_rules! node_arguments {
     (
         $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
         $($(#[doc = $help:literal])+ $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*
         ..PEER_OPTIONS;
         $($later:tt)*
     ) => {
-        arguments! {
+        node_arguments! {
             $(#[doc = $about])+ struct $name = $grammar;
             $($(#[doc = $help])+ $field: $type $(<$inner>)? = $($call $with).+;)*
 
@@ -31,6 +31,25 @@ macro_rules! arguments_with_peers {
 
             /// the same, by this node of the DHT instead of the built-in ones; may be repeated
             mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+            $($later)*
+        }
+    };
+    (
+        $(#[doc = $about:literal])+ struct $name:ident = $grammar:expr;
+        $($(#[doc = $help:literal])+ $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;)*
+        ..NODE_OPTIONS;
+        $($later:tt)*
+    ) => {
+        arguments! {
+            $(#[doc = $about])+ struct $name = $grammar;
+            $($(#[doc = $help])+ $field: $type $(<$inner>)? = $($call $with).+;)*
+
+            /// the node's socket (default: as for `warren status`)
+            control: Option<String> = value("path");
+
+            /// the state directory of the node that is meant
+            state_dir: Option<String> = value("dir");
 
             $($later)*
         }
@@ -237,7 +256,7 @@ arguments! {
     timeout: Option<String> = value("seconds");
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
     /// command runs one until it ends, except in a private room or with --queue. The exit code is 4 if all messages were
@@ -279,17 +298,13 @@ arguments_with_peers! {
     /// run a node with the key in this file, created if it is missing, even if another one runs
     identity: Option<String> = value("path");
 
-    /// socket of the node to use (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// name of the room, with a subject after a slash or without, and the message
     words: Vec<String> = operand();
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
     /// long as it takes, except in a private room.
@@ -339,17 +354,13 @@ arguments_with_peers! {
     /// be a node with the key in this file, created if it is missing, although another one runs
     identity: Option<String> = value("path");
 
-    /// socket of the node to use (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// name of the room, with subjects after a slash or without
     words: Vec<String> = operand();
 }
 
-arguments! {
+node_arguments! {
     /// Print an invitation to a room. Others paste it into a chat, or give that of a private room to 'warren up'.
     struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::CONTROL);
 
@@ -389,17 +400,13 @@ arguments! {
     /// with --revoke, do not ask if that ends this session
     yes: bool = switch();
 
-    /// socket of the node (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// name of the room (default: the node's first one)
     room: Option<String> = operand();
 }
 
-arguments! {
+node_arguments! {
     /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
     /// and waits; the other machine gives it to 'warren up' or 'warren pair'. If no node runs on this machine, this command runs one, and
     /// stays on as the node if it grants anything.
@@ -432,34 +439,26 @@ arguments! {
     /// if this command runs a node, enter that DHT by this node instead of the built-in ones; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// the code that the other machine has printed
     code: Vec<String> = operand();
 }
 
-arguments! {
+node_arguments! {
     /// Print an HTML file with which a browser joins a room. It connects to the node that runs on this machine.
     struct Page = subcommand("page").in_group(Group::Rooms).needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch();
 
-    /// socket of the node (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// name of the room (default: the node's first one)
     room: Option<String> = operand();
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
     /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").in_group(Group::Machines).needs(features::CONTROL);
@@ -478,17 +477,13 @@ arguments_with_peers! {
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// the local port, then PEER:PORT; a port is like 22, 53/udp, 192.168.1.9:80 or nas.lan:80, and on loopback unless it has a host
     ports: Vec<String> = operand();
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Wake a PC through the router of its home. The router has to allow its whole network, as by
     /// 'warren allow NAME 192.168.1.0/24'. If no node runs on this machine, this command runs one.
     struct Wake = subcommand("wake").with_help_word().in_group(Group::Machines).needs(features::CONTROL);
@@ -498,11 +493,7 @@ arguments_with_peers! {
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// contact or peer ID of a node in the PC's network
     router: String = operand();
@@ -511,24 +502,20 @@ arguments_with_peers! {
     mac: String = operand();
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer has to allow it, as by
     /// 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Ssh = subcommand("ssh").in_group(Group::Machines).needs(features::CONTROL);
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// as for ssh: its options, PEER or USER@PEER, and a command
     peer: Vec<String> = operand().greedy();
 }
 
-arguments! {
+node_arguments! {
     /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
     /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
     struct Serve = subcommand("serve").in_group(Group::Scripts).needs(features::CONTROL);
@@ -542,11 +529,7 @@ arguments! {
     /// time after which a command is killed (default: 30 s)
     timeout: Option<String> = value("seconds");
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// name of the service
     name: String = operand();
@@ -555,7 +538,7 @@ arguments! {
     command: Vec<String> = operand();
 }
 
-arguments_with_peers! {
+node_arguments! {
     /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
     /// Except with --all or --any, this command runs a node if needed.
     struct Ask = subcommand("ask").in_group(Group::Scripts).needs(features::CONTROL);
@@ -580,11 +563,7 @@ arguments_with_peers! {
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// contact, nickname or peer ID
     peer: String = operand();
@@ -592,7 +571,7 @@ arguments_with_peers! {
     name: Option<String> = operand();
 }
 
-arguments! {
+node_arguments! {
     /// Run a program of this machine on a free board. As the runner of cargo or nextest, it runs cross-compiled tests.
     /// A board allows that with 'warren allow "room NAME" exec'. The exit code is the program's, 124 after --timeout, or 125 if
     /// warren has failed.
@@ -646,17 +625,13 @@ arguments! {
     /// write warren's own messages and the program's exit code to this file, as JSON lines
     report: Option<String> = value("path");
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// the file of the program or script, and its arguments
     program: Vec<String> = operand().greedy();
 }
 
-arguments! {
+node_arguments! {
     /// Keep one board while a command runs on this machine. Each 'warren exec' inside uses that board, also after its
     /// reboot. The exit code is the command's, or 124 or 125 if the hold ends first.
     struct Hold = subcommand("hold").in_group(Group::Machines).needs(features::EXEC);
@@ -676,17 +651,13 @@ arguments! {
     /// how long to wait for a board that is busy, drained or offline (default: no limit, but only for busy ones)
     wait: Option<String> = value("seconds");
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 
     /// the command and its arguments
     command: Vec<String> = operand().greedy();
 }
 
-arguments! {
+node_arguments! {
     /// Run the jobs of 'warren exec' as another user. A node normally runs them itself, confined. Start it with
     /// --no-runner instead, and run this as root: 'warren runner --user NAME --control SOCKET'.
     struct Runner = subcommand("runner").with_help_word().in_group(Group::Machines).needs(features::EXEC);
@@ -700,11 +671,7 @@ arguments! {
     /// disk space for cached programs and data, as 500M (default: 1G)
     cache: Option<String> = value("size");
 
-    /// the node's socket (default: as for `warren status`)
-    control: Option<String> = value("path");
-
-    /// the state directory of the node that is meant
-    state_dir: Option<String> = value("dir");
+    ..NODE_OPTIONS;
 }
 
 arguments! {

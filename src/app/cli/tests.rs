@@ -1,5 +1,12 @@
-use super::{parser::parser, *};
+use super::*;
 use crate::base::features;
+
+/// Parses one line of a configuration file.
+fn parse_line(mode: Mode, line: &str) -> Result<NodeOptions, String> {
+    let mut values = Values::new();
+    Line::new(line).add(mode, &mut values, &|_| Ok(()))?;
+    Ok(NodeOptions::given(mode, &values))
+}
 
 #[test]
 fn a_line_of_a_file_may_have_quotes_and_a_comment() {
@@ -21,17 +28,21 @@ fn a_line_of_a_file_may_have_quotes_and_a_comment() {
 }
 
 #[test]
-fn a_text_in_a_file_may_begin_like_a_comment() {
+fn a_text_that_begins_like_a_comment_needs_quotes() {
+    for line in ["publish # Rules of the house", "nick # 1", "room #"] {
+        assert!(parse_line(Mode::Run, line).is_err_and(|why| why.contains("in quotes")), "{line}");
+    }
     let run = |line: &str| parse_line(Mode::Run, line).expect(line);
-    assert_eq!(run("publish # Rules of the house").publish, ["# Rules of the house"]);
-    assert_eq!(run("nick # 1").nick.as_deref(), Some("# 1"));
-    assert_eq!(run("room #").room, ["#"]);
+    assert_eq!(run("publish '# Rules of the house'").publish, ["# Rules of the house"]);
     assert_eq!(run("room #rust # of IRC").room, ["#rust"]);
 }
 
 #[test]
 fn later_options_replace_values_and_extend_lists() {
-    let parse = |line: &str| NodeOptions::parse(Mode::Run, &line.split(' ').collect::<Vec<_>>()).expect(line);
+    let parse = |line: &str| {
+        let given = node_grammar(Mode::Run).parse(&line.split(' ').collect::<Vec<_>>()).expect(line);
+        NodeOptions::given(Mode::Run, &given.own)
+    };
     let file = parse("--room a --nick ada --keep 1h --json -v -v");
     let mut all = file.clone();
     all.merge(&parse("-c help --nick -h -v --disable-udp --"));
@@ -45,44 +56,9 @@ fn later_options_replace_values_and_extend_lists() {
 }
 
 #[test]
-fn a_list_of_options_is_parsed_as_argh_parses_a_struct() {
-    const DERIVED: Parser = parser! {
-        count: Option<String> = value();
-        no_wait: bool = switch();
-        room: Vec<String> = value();
-        words: Vec<String> = operand();
-    };
-    let known = [
-        &value("name").times(Times::Many).described("", "room", ""),
-        &value("n").described("", "count", ""),
-        &switch().described("", "no_wait", ""),
-        &operand().described("", "words", ""),
-    ];
-    let outcome = |result: Result<parser::Parsed, argh::EarlyExit>| match result {
-        Ok(mut parsed) => {
-            parsed.options.retain(|(_, values)| !values.is_empty());
-            Ok((parsed.options, parsed.operands))
-        }
-        Err(exit) if exit.status.is_ok() || exit.output.starts_with("Trailing arguments") => {
-            Err("help".into())
-        }
-        Err(exit) => Err(exit.output.trim_end().to_owned()),
-    };
-    let choices = ["--count", "--no-wait", "--room", "--words", "--", "-h", "--help-all", "-5", "help", ""];
-    // Every line of up to five of these words.
-    for length in 0..=5 {
-        for number in 0..choices.len().pow(length) {
-            let words: Vec<&str> =
-                (0..length).map(|place| choices[number / choices.len().pow(place) % choices.len()]).collect();
-            assert_eq!(outcome(parse_options(&known, &words)), outcome(DERIVED(&words)), "{words:?}");
-        }
-    }
-}
-
-#[test]
 fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
     for mode in [Mode::Run, Mode::Relay] {
-        let Err(Exit::Help(help)) = NodeOptions::parse(mode, &["--help-all"]) else { panic!("no help") };
+        let Err(Exit::Help(help)) = node_grammar(mode).parse(&["--help-all"]) else { panic!("no help") };
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         assert_eq!(help.contains("Limits of the relay:"), mode == Mode::Relay);
         assert!(!help.contains("--secret-key-seed"));

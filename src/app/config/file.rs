@@ -11,10 +11,8 @@ use crate::{
     },
     base::{
         features,
-        model::{
-            Invitation,
-            limits::{INVITATION_BYTES, ROOM_NAME_BYTES},
-        },
+        files::os_text,
+        model::limits::ROOM_NAME_BYTES,
         standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
@@ -38,7 +36,7 @@ impl ConfigFile {
         let mut file = ConfigFile::default();
         let mut values = Values::new();
         if let Some(path) = &given.config {
-            file.path = crate::base::files::os_text::decode(path);
+            file.path = os_text::decode(path);
             file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
                 .map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
@@ -48,8 +46,6 @@ impl ConfigFile {
                 "check" => Err("'check' cannot be in a file; use it on the command line".into()),
                 _ => line.add(given.mode, &mut values, &check_single_line),
             };
-            // `Some` is a value that was accepted as written, but looks like a list or seems to have a
-            // comment.
             if let Some(value) = added.map_err(|why| file.error_at(number, why))? {
                 let why = format!(
                     "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
@@ -112,7 +108,7 @@ pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
 pub(super) fn named_files(options: &NodeOptions) -> OptionFiles {
     let NodeOptions { config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key, .. } = options;
     [config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key]
-        .map(|path| path.as_deref().map(crate::base::files::os_text::decode))
+        .map(|path| path.as_deref().map(os_text::decode))
 }
 
 /// Like [`named_files`], for the text of a configuration file.
@@ -133,22 +129,10 @@ pub(in crate::app) fn option_names(bytes: &[u8]) -> Vec<String> {
 /// Reads the rooms and invitations in the file of `--room-file`.
 pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
-    let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
-        .map_err(error)?;
+    let text = text_input::read(&os_text::decode(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
     let mut rooms = Vec::new();
-    // The number of the first line after an invitation that spans several lines.
-    let mut first_unread_line = 0;
     for (number, line) in entries(&text) {
-        let mut room = without_comment(line).to_owned();
-        if features::PRIVATE.is_built {
-            if number < first_unread_line {
-                continue;
-            }
-            if let Some((whole, count)) = join_wrapped_invitation(&room, text.split('\n').skip(number)) {
-                room = whole;
-                first_unread_line = number + count + 1;
-            }
-        }
+        let room = without_comment(line).to_owned();
         // This call only validates the room, so that an error has its line number.
         named_rooms(std::slice::from_ref(&room), &[]).map_err(|e| error(format!("line {number}: {e}")))?;
         // `room=den` and `den,attic` are taken as one name each, which is probably not what the user means.
@@ -163,31 +147,8 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
 
 /// Whether a file has comments and nothing else, and so is empty on purpose.
 pub(super) fn has_only_comments(path: &str) -> bool {
-    let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES);
+    let text = text_input::read(&os_text::decode(path), limits::CONFIG_FILE_BYTES);
     text.is_ok_and(|text| !text.trim().is_empty() && entries(&text).next().is_none())
-}
-
-/// Joins an invitation to a private room that was wrapped over several lines. It begins in `first`, and
-/// continues in the lines `following`. Returns the whole invitation, and how many further lines it spans.
-fn join_wrapped_invitation<'a>(
-    first: &str,
-    following: impl Iterator<Item = &'a str>,
-) -> Option<(String, usize)> {
-    // `?p` marks an invitation to a private room. Its secret comes last, so one that has it is complete.
-    if !first.contains("?p") || Invitation::has_secret(first) {
-        return None;
-    }
-    let mut whole = first.to_owned();
-    for (count, line) in (1..).zip(following) {
-        if whole.len() > 2 * INVITATION_BYTES || line.contains("warren:") {
-            break;
-        }
-        whole.extend(["\n", line]);
-        if Invitation::has_secret(&whole) {
-            return Some((whole, count));
-        }
-    }
-    None
 }
 
 /// Returns the lines that have options, with their line numbers.

@@ -1,7 +1,7 @@
 //! Options in ordinary spellings give the configuration of the clean ones.
 
 use crate::{
-    app::cli::{Mode, NodeOptions},
+    app::cli::{Mode, NodeOptions, node_grammar},
     base::model::Room,
     engine::settings::Config,
 };
@@ -12,8 +12,8 @@ const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
 fn read(option: &str, value: &str) -> Result<String, String> {
     let mode = if option.starts_with("circuit") { Mode::Relay } else { Mode::Run };
     let words = [format!("--{option}"), value.replace("PEER", PEER)];
-    let options = NodeOptions::parse(mode, &[&words[0], &words[1]]).map_err(|e| format!("{e:?}"))?;
-    let c = Config::new(*options).map_err(|e| e.to_string())?;
+    let given = node_grammar(mode).parse(&[&words[0], &words[1]]).map_err(|e| format!("{e:?}"))?;
+    let c = Config::new(NodeOptions::given(mode, &given.own)).map_err(|e| e.to_string())?;
     let addresses =
         (c.bootstrap, c.listen, c.external, c.relays, c.stun_servers, c.mainline, c.web, c.metrics);
     let permissions = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);

@@ -114,8 +114,8 @@ fn a_dash_is_a_file_among_options() {
 }
 
 #[test]
-fn options_of_the_forerunners_work() {
-    let given = given("peer -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den");
+fn short_options_work() {
+    let given = given("run -l /ip4/127.0.0.1/tcp/1 -b x -r y -c den");
     let run = NodeOptions::given(Mode::Run, &given.own);
     assert_eq!(given.path, ["run"]);
     assert_eq!([run.bootstrap, run.relay, run.room], [["x"], ["y"], ["den"]]);

@@ -22,7 +22,7 @@ pub(crate) const SECRET: &str =
 pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let minutes = contents.time_ms / 60_000;
     let days = minutes / (24 * 60);
-    let (year, month, day) = logs::date(days);
+    let (year, month, day) = logs::date(days.cast_signed());
     let hour = minutes / 60 % 24;
     let minute = minutes % 60;
     let list = |names: Vec<String>| if names.is_empty() { "none".into() } else { names.join(", ") };

@@ -36,7 +36,7 @@ use super::{
     privacy,
 };
 use crate::{
-    app::cli::{Ctl, Grammar, Parser, Spec, Values, parse_options},
+    app::cli::{Grammar, Spec, Values},
     base::{
         features,
         model::{Content, Room, is_fragment},
@@ -148,16 +148,9 @@ pub(crate) fn row_by_shell_name(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell_name == name)
 }
 
-/// Accepts the options of all commands of `warren ctl`. Each command's grammar then rejects those of the others.
-const PARSER: Parser = |words| {
-    let of_commands = TABLE.iter().filter(|row| !row.shell_name.is_empty()).flat_map(|row| row.arguments);
-    let known: Vec<&Spec> = of_commands.chain(Ctl::GRAMMAR.specs).collect();
-    parse_options(&known, words)
-};
-
 /// Returns the grammars of the subcommands of `warren ctl`.
 pub(crate) fn grammars() -> Vec<Grammar> {
-    TABLE.iter().filter_map(|row| row.grammar(PARSER)).collect()
+    TABLE.iter().filter_map(Row::grammar).collect()
 }
 
 impl Row {

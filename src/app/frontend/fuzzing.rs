@@ -12,7 +12,7 @@ use tinyjson::JsonValue;
 use super::{
     commands,
     ctl::{cursor_file::CursorFile, escape},
-    json::{self, Reading, Upgrade},
+    json::{self, Reading, UpgradeLine},
     terminal::parse::{self, ParsedLine},
 };
 use crate::{
@@ -65,8 +65,10 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
     // Any text must survive the encoding as a JSON string, which events and exports use.
     let written = json::read(&format!("{{\"text\":{}}}", json::value::string(&text)));
     assert_eq!(written.as_ref().map(|object| object.text("text")), Some(&*text));
-    let is_upgrade =
-        round_trip(input, &|line| Some(Upgrade::parse(str::from_utf8(line).ok()?)?.ok()?.line().into()));
+    let is_upgrade = round_trip(input, &|line| {
+        let upgrade = UpgradeLine::parse(str::from_utf8(line).ok()?)?.upgrade().ok()?;
+        Some(upgrade.object().line().into())
+    });
     let Err(bad) = commands::parse_line(&text) else { return true };
     // A refusal is JSON, too.
     let refusal = json::read(&json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message));

@@ -99,7 +99,6 @@ pub(crate) trait LineSource {
 
     /// Called when a line sends a message. The source need not throttle such lines, since the node slows
     /// their sender down itself.
-    #[doc(hidden)]
     fn on_message(&mut self) {}
 }
 

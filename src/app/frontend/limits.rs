@@ -6,7 +6,6 @@ use crate::{
     base::model::limits::{CURSOR_CHARS, TEXT_BYTES},
     engine::{
         api::limits::PART_BYTES,
-        limits::GRANTS,
         rooms::{
             history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
             limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
@@ -60,17 +59,6 @@ pub const LINE_BYTES: usize = 6 * TEXT_BYTES + 4096;
 
 /// Maximum nesting of arrays and objects in a JSON line. Commands are flat, and the parser is recursive.
 pub const JSON_DEPTH: usize = 16;
-
-/// Maximum number of commas between the fields of a JSON command. A command has at most six fields, but
-/// programs may add their own. If the arrays and objects in a command have more values than this, they are
-/// only validated, not kept.
-///
-/// This bounds the parsing time. A static binary takes some 17 µs to parse a number of 17 digits, four times
-/// that with an exponent, and a router 20 times as long (`cross/build` explains why). A line has room for
-/// 5,000 such numbers.
-pub(crate) const COMMAND_COMMAS: usize = 256;
-
-const _: () = assert!(GRANTS <= COMMAND_COMMAS, "the peers of an upgrade are kept");
 
 /// Exclusive upper bound for a count, size or time in a command. Numbers are parsed as `f64`, which cannot
 /// represent all integers from 2^53 on.

@@ -6,6 +6,8 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use warren_base::calendar;
+
 use crate::base::features;
 
 /// A function that returns how many seconds local time is ahead of UTC, given a time in seconds since 1970.
@@ -49,36 +51,10 @@ pub(super) fn date(time_ms: u64) -> String {
     if day == today {
         return clock(then);
     }
-    // Other builds leave the year out, to stay small.
-    let may_show_year = features::HISTORY.is_built || features::PRIVATE.is_built;
-    if may_show_year && (today - day).abs() > YEARLESS_DAYS {
-        format!("{}-{} {}", year(day), month_and_day(day), clock(then))
-    } else {
-        format!("{} {}", month_and_day(day), clock(then))
-    }
-}
-
-/// Formats a day, counted from 1970-01-01, as `MM-DD` (H. Hinnant, "chrono-Compatible Low-Level Date
-/// Algorithms").
-fn month_and_day(day: i64) -> String {
-    // An era is 400 years, or 146,097 days. Eras and years begin on 1 March here, so that a leap day comes
-    // last, and `month` is 0 for March. 719,468 is the number of days from 0000-03-01 to 1970-01-01.
-    let day_of_era = (day + 719_468).rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    format!(
-        "{:02}-{:02}",
-        if month < 10 { month + 3 } else { month - 9 },
-        day_of_year - (153 * month + 2) / 5 + 1
-    )
-}
-
-/// Returns the year of a day counted from 1970-01-01. Valid until 2100, while every fourth year is a leap
-/// year.
-fn year(day: i64) -> i64 {
-    // Four years have 1,461 days. The 2 puts the first leap day into 1972.
-    1970 + (4 * day + 2).div_euclid(1461)
+    let is_far = (today - day).abs() > YEARLESS_DAYS;
+    let (year, month, day) = calendar::date(day);
+    let year = if is_far { format!("{year}-") } else { String::new() };
+    format!("{year}{month:02}-{day:02} {}", clock(then))
 }
 
 fn clock(seconds: i64) -> String {
@@ -88,16 +64,7 @@ fn clock(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{clock, month_and_day, year};
-
-    #[test]
-    fn days_have_dates() {
-        assert_eq!(
-            [0, 58, 59, 364, 365, 11_016, 20_810].map(month_and_day),
-            ["01-01", "02-28", "03-01", "12-31", "01-01", "02-29", "12-23"]
-        );
-        assert_eq!([-1, 364, 365, 1095, 1096, 20_810].map(year), [1969, 1970, 1971, 1972, 1973, 2026]);
-    }
+    use super::clock;
 
     #[test]
     fn a_day_ends_at_midnight() {

@@ -29,7 +29,7 @@ use crate::{
         features,
         limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
         standard_streams,
-        text_input::Splitter,
+        text_input::{Splitter, as_text},
     },
     net::transport::readiness::Polled,
 };
@@ -56,7 +56,7 @@ pub enum Line {
     Text(String),
     /// The line had more than [`limits::LINE_BYTES`] bytes and was skipped.
     TooLong,
-    /// The line was neither UTF-8 nor UTF-16.
+    /// The line was in an unsupported encoding, or had a NUL.
     NotText,
 }
 
@@ -144,9 +144,9 @@ impl Lines {
     pub async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
             if let Some(line) = self.splitter.next() {
-                return Ok(Some(match line.map(|place| str::from_utf8(self.splitter.line(place))) {
-                    Ok(Ok(text)) => Line::Text(text.into()),
-                    Ok(Err(_)) => Line::NotText,
+                return Ok(Some(match line.map(|place| as_text(self.splitter.line(place))) {
+                    Ok(Some(text)) => Line::Text(text.into()),
+                    Ok(None) => Line::NotText,
                     Err(_) => Line::TooLong,
                 }));
             }

@@ -136,7 +136,7 @@ impl Position {
         Position { author, time, next, ..Position::default() }
     }
 
-    /// Returns the position that is `lines` messages earlier in the same envelope.
+    /// Returns the position that is this many `messages` earlier in the same envelope.
     pub(crate) fn before(self, messages: u32) -> Self {
         let mark = Mark { offset: self.mark.offset.saturating_sub(messages.into()), ..self.mark };
         Position { next: self.next.before(messages), mark, ..self }

@@ -29,8 +29,8 @@ pub(crate) struct DiskKeep {
     pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,
-    /// Whether the node is a leaf: a device that takes part in a room only through one member. A leaf commits
-    /// one small message at a time, so a new database gets small pages.
+    /// Whether the node is a leaf. A leaf commits one small message at a time, so a new database gets small
+    /// pages.
     pub(crate) is_of_leaf: bool,
     /// Whether the chat messages of a private room that this node newly creates or joins never expire. This
     /// applies only while `age` is `None`.

@@ -46,13 +46,6 @@ pub(crate) const PEER_ID_CHARS: usize = 64;
 /// Number of trailing characters of a peer ID that frontends show to tell peers apart.
 pub(crate) const PEER_ID_END: usize = 6;
 
-/// Maximum number of peer IDs that an error lists when several peers share a nickname.
-pub(crate) const NAMESAKES: usize = 8;
-
-/// Maximum number of a member's recent nicknames that count as taken while it is in the room, at 16 bytes
-/// each. A higher limit would let a member reserve names in advance.
-pub(crate) const NAMES_HELD: usize = 4;
-
 // The shortest text form of a peer ID has 46 characters.
 const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");
 
@@ -69,10 +62,6 @@ pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Number of runs (one for each start of an author) for which a cursor keeps an author's positions. The last
 /// messages of an earlier run may arrive after a later run has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
-
-/// Maximum number of skipped ranges that a cursor lists for one author. It equals the number of missing
-/// ranges of one run that a node requests from the members to which it is connected.
-pub(crate) const CURSOR_AUTHOR_RANGES: usize = SPANS;
 
 /// Maximum number of skipped ranges for all authors together. With this many, a cursor's text still fits the
 /// 64 KiB of a string in the MQTT broker's journal.

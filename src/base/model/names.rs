@@ -14,6 +14,9 @@ use super::{
     spelling::{self, is_invisible},
 };
 
+/// Maximum number of peer IDs that an error lists when several peers share a nickname.
+const NAMESAKES: usize = 8;
+
 /// A peer as a user names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerName {
@@ -105,9 +108,9 @@ impl PeerName {
             [] => Err(PeerNameError::Unknown(word.clone())),
             [peer] => Ok(*peer),
             all => {
-                let listed = all.iter().take(limits::NAMESAKES).map(|peer| peer.to_base58());
+                let listed = all.iter().take(NAMESAKES).map(|peer| peer.to_base58());
                 let mut list = listed.collect::<Vec<_>>().join(", ");
-                if let Some(more @ 1..) = all.len().checked_sub(limits::NAMESAKES) {
+                if let Some(more @ 1..) = all.len().checked_sub(NAMESAKES) {
                     list += &format!(" and {more} more");
                 }
                 Err(PeerNameError::Several(word.clone(), list))
@@ -115,6 +118,10 @@ impl PeerName {
         }
     }
 }
+
+/// Maximum number of a member's recent nicknames that count as taken while it is in the room, at 16 bytes
+/// each. A higher limit would let a member reserve names in advance.
+const NAMES_HELD: usize = 4;
 
 /// A member's recent nicknames, each with its position among all nickname changes in the room when the member
 /// first used it. A name thus stays taken after the member has changed it: others who adopt it are shown as
@@ -130,7 +137,7 @@ impl UsedNames {
     pub(crate) fn add(&mut self, nick: &Nick, order: u32) {
         let look = look_of(nick);
         let known_entry = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
-        if self.0.len() >= limits::NAMES_HELD {
+        if self.0.len() >= NAMES_HELD {
             self.0.remove(0);
         }
         self.0.push(known_entry.unwrap_or((look, order)));
@@ -258,7 +265,7 @@ mod tests {
         let two = refused(2);
         assert!(peers[..2].iter().all(|peer| two.contains(&peer.to_base58())), "{two}");
         assert!(refused(12).ends_with(" and 4 more"), "{}", refused(12));
-        assert!(!refused(limits::NAMESAKES).contains("more"));
+        assert!(!refused(NAMESAKES).contains("more"));
     }
 
     #[test]
@@ -272,7 +279,7 @@ mod tests {
             (since(&names, "ADA"), since(&names, "bob"), since(&names, "eve")),
             (Some(0), Some(1), None)
         );
-        for order in 3..2 + limits::NAMES_HELD {
+        for order in 3..2 + NAMES_HELD {
             names.add(&nick(&format!("name {order}")), order as u32);
         }
         assert_eq!((since(&names, "ada"), since(&names, "bob")), (Some(0), None), "nobody holds many names");

@@ -31,7 +31,7 @@ fn a_pipe_is_read_to_its_end() {
         std::thread::spawn(move || {
             let mut pipe = fs::OpenOptions::new().write(true).open(pipe).expect("there is a reader");
             for part in parts {
-                std::thread::sleep(std::time::Duration::from_millis(20));
+                std::thread::sleep(Duration::from_millis(20));
                 pipe.write_all(part.as_bytes()).expect("writes");
             }
         })

@@ -1,8 +1,7 @@
 //! The size of the memory budget, and the order in which subsystems release memory as it fills.
 //!
-//! A *mark* is a level of usage, in sixteenths of the budget. A constant named `..._PART` is a divisor: 4
-//! means a quarter. A *window* is the data that a sender may have in flight, and a *store* is a subsystem
-//! that keeps data which it can evict, such as old messages.
+//! A mark is a level of usage, in sixteenths of the budget. A constant named `..._PART` is a divisor: 4 means
+//! a quarter.
 
 use std::time::Duration;
 
@@ -54,7 +53,6 @@ pub const MESSAGES: Terms = Terms { grow_until_mark: FULL_MARK, shrink_above_mar
 pub const LARGE_VALUES: Terms = Terms { grow_until_mark: 12, shrink_above_mark: 13, floor_part: 12 };
 
 /// Terms for the queues of absent MQTT clients, which are evicted last because nobody else has them.
-#[allow(dead_code, reason = "only the MQTT server uses it")]
 pub const SESSIONS: Terms = Terms { grow_until_mark: 13, shrink_above_mark: EXHAUSTED_MARK, floor_part: 24 };
 
 /// Minimum and maximum time between two measurements of the memory in use. Each costs a router half a

@@ -1,8 +1,4 @@
 //! Derives from one measurement of the memory how much each subsystem may use.
-//!
-//! Caches and flow control windows take their size from [`Usage::window`]. A *store*, a subsystem that can
-//! evict its data, tracks its allowance with a [`Share`]. The thresholds, called *marks*, are in sixteenths
-//! of the budget. A store's `Terms` name the marks at which it stops growing and starts shrinking.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! [`StateFile`], one file of a node's state, and the background thread that writes it.
 //!
-//! The file's *owner*, the subsystem whose state it holds, reads it once and then queues writes without
-//! blocking. Failures are reported as *faults*, problems that the user is shown until their cause is gone,
-//! and failed writes are retried. The parent module lists the guarantees.
+//! The file's owner, the subsystem whose state it holds, reads it once and then queues writes without
+//! blocking. The parent module lists the guarantees.
 
 use std::{
     io,

@@ -1,4 +1,4 @@
-//! Records the mount point of each data directory in a file, the *note*, to detect that a disk is not
+//! Records the mount point of each data directory in a file, the note, to detect that a disk is not
 //! mounted.
 //!
 //! Anything that a node stores below a mount point without its disk is hidden once the disk is mounted. A
@@ -10,8 +10,6 @@
 //!
 //! The second pair confirms that a disk was mounted at the point. An entry without it may come from version
 //! 0.5, which also recorded directories that were only bind-mounted onto themselves, without any disk.
-//! Version 0.5 can still read this format: it takes the second pair for the entry of a directory that it
-//! never uses.
 
 use std::{
     ffi::OsStr,

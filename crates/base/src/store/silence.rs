@@ -1,4 +1,4 @@
-//! Detects a *silent* disk: one that does not respond.
+//! Detects a silent disk: one that does not respond.
 //!
 //! A thread that is blocked on a disk cannot be interrupted. So each operation holds a [`Watch`], and one
 //! watchdog thread checks all of them for as long as any exist.
@@ -11,6 +11,10 @@ use std::{
 };
 
 use crate::{faults::Reporter, files::durable::dir_of, limits, mutex::Mutex, on_thread};
+
+/// Interval at which a watchdog checks the operations that wait for a disk. Once a disk counts as failed,
+/// each further write to it fails at the next check, without waiting for `DISK_SILENCE` again.
+const DISK_LOOK: Duration = Duration::from_millis(100);
 
 /// The watched operations, or `None` if the watchdog thread is not running.
 static CALLS: Mutex<Option<Vec<Call>>> = Mutex::new(None);
@@ -79,12 +83,12 @@ impl Drop for Watch {
 /// The body of the watchdog thread, which returns when no operation is left to watch.
 fn keep_watching() {
     loop {
-        thread::park_timeout(limits::DISK_LOOK);
+        thread::park_timeout(DISK_LOOK);
         let mut calls = CALLS.lock();
         calls.take_if(|calls| calls.is_empty());
         let Some(calls) = &mut *calls else { return };
         for call in calls.iter_mut() {
-            call.lasted += limits::DISK_LOOK;
+            call.lasted += DISK_LOOK;
         }
         for call in &*calls {
             // A call also counts as silent if another call in the same directory is. So a node that is

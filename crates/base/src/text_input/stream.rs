@@ -18,10 +18,6 @@ const LINE_SKIP_BYTES: usize = 1 << 31;
 /// Factor by which a line with escapes may exceed the maximum length: `\x00` takes four bytes for one.
 const ESCAPE_FACTOR: usize = 4;
 
-/// Number of bytes from which the encoding is detected: a byte-order mark of UTF-16, and the two bytes that
-/// tell it from the mark of UTF-32.
-const DETECTION_BYTES: usize = 4;
-
 /// The encoding of a stream.
 #[derive(Clone, Copy, Default)]
 enum Encoding {
@@ -40,8 +36,7 @@ enum Encoding {
 #[derive(Default)]
 pub struct Splitter {
     max_line_bytes: usize,
-    /// Whether the lines are data for programs. If so, zero bytes are not taken as a sign of UTF-16, and a
-    /// lone CR never ends a line.
+    /// Whether the lines are data for programs. If so, a lone CR never ends a line.
     pub is_data: bool,
     /// Whether a line with a backslash may be four times as long, to allow for escapes such as `\x00`.
     pub is_escaped: bool,
@@ -103,12 +98,9 @@ impl Splitter {
             unconverted.extend_from_slice(bytes);
             bytes = &unconverted;
         }
-        // A first line that is shorter than `DETECTION_BYTES` is not held back for the detection.
-        let is_complete_utf8_line = bytes.ends_with(b"\n") && !bytes.contains(&0);
-        let can_detect = bytes.len() >= DETECTION_BYTES || is_complete_utf8_line || self.has_ended;
-        if matches!(self.encoding, Encoding::Unknown) && can_detect {
-            let may_guess = !self.is_data;
-            self.encoding = encoding::detect_utf16(bytes, may_guess).map_or(Encoding::Utf8, Encoding::Utf16);
+        let may_be_half_a_mark = matches!(bytes, [0xfe | 0xff]) && !self.has_ended;
+        if matches!(self.encoding, Encoding::Unknown) && !may_be_half_a_mark {
+            self.encoding = encoding::utf16_order(bytes).map_or(Encoding::Utf8, Encoding::Utf16);
         }
         // Two bytes of UTF-16 become at most three of UTF-8. Reserve exactly: doubling the capacity would
         // take 32 MB for a line of 16 MB.

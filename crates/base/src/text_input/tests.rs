@@ -41,7 +41,18 @@ fn ascii_behind_utf_16_is_refused_but_gurmukhi_is_not() {
         let read = read_bytes(&[&saved("den\n", "\r\n", true, 1), appended.as_bytes()].concat());
         assert!(read.as_ref().is_err_and(|why| why.starts_with("line 2")), "{appended:?}: {read:?}");
     }
-    assert_eq!(read_bytes(&saved("ਘਰ 家 ਘਰ", "\n", true, 1)), Ok("ਘਰ 家 ਘਰ".into()));
+    assert_eq!(read_bytes(&saved("ਘਰ 家 ਘਰ\n", "\n", true, 1)), Ok("ਘਰ 家 ਘਰ\n".into()));
+    let stream = [&saved("ਘਰ\n", "\n", true, 1)[..], b"kitchen\n"].concat();
+    let lines: Vec<_> = split(Splitter::new(40), &stream, 2).into_iter().flatten().collect();
+    assert_eq!(lines.iter().map(|line| as_text(line)).collect::<Vec<_>>(), [Some("ਘਰ"), None]);
+}
+
+#[test]
+fn utf_16_without_a_mark_is_refused() {
+    for encoding in [1, 2] {
+        let read = read_bytes(&saved("# mine\nroom den\n", "\r\n", false, encoding));
+        assert!(read.as_ref().is_err_and(|why| why.ends_with(NOT_TEXT)), "{read:?}");
+    }
 }
 
 proptest! {
@@ -56,10 +67,8 @@ proptest! {
         has_last_end: bool,
     ) {
         let mut text: String = lines.iter().map(|(line, blank, gap)| format!("{gap}{blank}{line}{blank}\n")).collect();
-        // Without a mark and a line end, a few letters of UTF-16 cannot be told from anything else.
-        text = format!("#\n{text}");
         text.truncate(text.len() - usize::from(!has_last_end));
-        let decoded = decode(&saved(&text, &end, has_mark, encoding));
+        let decoded = decode(&saved(&text, &end, has_mark || encoding > 0, encoding));
         let read: Vec<&str> = entries(&decoded).map(|(_, line)| line).collect();
         prop_assert_eq!(read, lines.iter().map(|(line, ..)| line).collect::<Vec<_>>());
     }
@@ -72,9 +81,7 @@ proptest! {
         encoding in 0..3_usize,
         piece in 1..50_usize,
     ) {
-        let bytes = saved(&(lines.join("\n") + "\n"), &end, has_mark, encoding);
-        // A guess needs whole units.
-        let piece = if has_mark || encoding == 0 { piece } else { 4 };
+        let bytes = saved(&(lines.join("\n") + "\n"), &end, has_mark || encoding > 0, encoding);
         let lines: Vec<&[u8]> = lines.iter().map(String::as_bytes).collect();
         prop_assert_eq!(split(Splitter::new(40), &bytes, piece), whole(&lines));
     }

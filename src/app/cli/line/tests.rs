@@ -23,9 +23,8 @@ fn other_formats_give_the_clean_result() {
         ("Nick : Ada L.", "nick=Ada L."),
         ("web :8080", "web=:8080"),
         ("room attic #upstairs", "room=attic"),
-        ("room = attic ; upstairs", "room=attic"),
-        ("room attic, cellar, #shed", "room=attic|room=cellar"),
-        ("room = [\"attic\", 'cellar'] # both", "room=attic|room=cellar"),
+        ("room bedroom #upstairs", "room=bedroom"),
+        ("operator room #ops #all", "operator=room #ops"),
         ("mqtt-room attic #sensors", "mqtt-room=attic"),
         ("no-mdns\nNO_MDNS = False\nno-stdin: on", "no-stdin="),
         ("mdns off\nremember = no\njson #for bots", "no-mdns=|no-remember=|json="),
@@ -39,7 +38,7 @@ fn other_formats_give_the_clean_result() {
 }
 
 #[test]
-fn a_value_that_is_permission_as_it_stands_keeps_its_meaning_and_is_doubted() {
+fn a_value_that_is_valid_as_it_stands_keeps_its_meaning_and_is_doubted() {
     for (name, value) in
         [("nick", "Ada #1"), ("room", "a,b"), ("room", "[\"a\"]"), ("room", "a;"), ("history", "/h ; old")]
     {
@@ -56,7 +55,10 @@ fn what_has_no_clear_meaning_is_refused_with_its_cause() {
         ("json = perhaps", "'perhaps' is neither yes nor no"),
         ("room attic cellar", "repeat the line"),
         ("room \"attic, cellar\"", "has a blank"),
-        ("room:", "No value"),
+        ("room attic, cellar", "repeat the line"),
+        ("room = [\"attic\", 'cellar'] # both", "repeat the line"),
+        ("room = attic ; upstairs", "a comment begins with ' # '"),
+        ("room:", "has no value"),
         ("nik: ada", "did you mean '--nick'"),
     ] {
         assert!(read(line).is_err_and(|why| why.contains(cause)), "{line}: {:?}", read(line));

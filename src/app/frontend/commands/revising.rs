@@ -104,7 +104,7 @@ pub(super) fn send_mode(fields: &Fields) -> Result<SendMode, BadLine> {
 
 /// Quotes the text of the selected message, but only at a terminal.
 fn quoted_original(view: &View<'_>) -> Vec<String> {
-    // The state is `dropped` if the line was removed from the outbox. That answer has the line in `text`.
+    // The state is `dropped` if the message was removed from the outbox. That answer has it in `text`.
     let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }

@@ -4,7 +4,7 @@
 
 use crate::{
     app::{
-        cli::{self, Grammar, Group, Parser, Spec},
+        cli::{self, Grammar, Group, Spec},
         frontend::{
             display::View,
             json::{BadLine, Fields},
@@ -34,7 +34,6 @@ pub(crate) struct Row {
     about: &'static str,
     /// The heading under which `--help` lists the command.
     group: Group,
-
     /// The command's names in a chat, without the slash and separated by spaces. `/help` shows the first.
     pub(super) chat_names: &'static str,
     /// The description in `/help`.
@@ -61,7 +60,6 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
         shell_name: "",
         about: "",
         group: Group::Node,
-
         chat_names: "",
         brief: "",
         is_room_implied: false,
@@ -97,7 +95,8 @@ const fn described(spec: Spec, name: &'static str, help: &'static str) -> Spec {
 }
 
 impl Row {
-    /// Sets the arguments: the options first, then the operands.
+    /// Sets the arguments: the options first, then the operands. A shell accepts only the options that
+    /// [`cli::COMMAND_OPTIONS`] has too.
     pub(super) const fn takes(self, arguments: &'static [Spec]) -> Self {
         Row { arguments, ..self }
     }
@@ -149,7 +148,7 @@ impl Row {
     }
 
     /// Removes the command from a build without the feature, by returning a row without any name. Unlike with
-    /// `needs`, the node then reports an unknown command, by which clients detect what it cannot do.
+    /// `needs`, the node then reports an unknown command.
     pub(super) const fn only_with(self, feature: Feature) -> Self {
         if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
     }
@@ -158,9 +157,9 @@ impl Row {
     ///
     /// A row with a `missing_feature` keeps its grammar, so that [`Self::check_built`] reports the command as
     /// refused instead of the parser reporting a usage error.
-    pub(super) fn grammar(&self, parser: Parser) -> Option<Grammar> {
+    pub(super) fn grammar(&self) -> Option<Grammar> {
         let grammar = cli::subcommand(self.shell_name).in_group(self.group).needs(CONTROL);
-        let grammar = grammar.described(self.about, self.arguments, parser);
+        let grammar = grammar.described(self.about, self.arguments, cli::COMMAND_OPTIONS);
         (!self.shell_name.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }
 }

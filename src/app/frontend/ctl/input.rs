@@ -9,7 +9,7 @@ use crate::{
     base::{
         limits::LINES_READ_BYTES,
         model::limits::TEXT_BYTES,
-        text_input::{NOT_TEXT, Splitter, is_utf16},
+        text_input::{NOT_TEXT, Splitter, as_text},
     },
     engine::limits::LARGE_BYTES,
 };
@@ -75,8 +75,7 @@ impl InputLines {
         }
         let may_be_binary = self.splitter.is_data && self.splitter.is_escaped;
         let is_literal = self.splitter.is_data || self.splitter.is_escaped;
-        // UTF-16 text can be valid UTF-8 with NUL bytes. That is rejected only in unescaped chat text.
-        let is_text = |line| str::from_utf8(line).is_ok() && (is_literal || !is_utf16(line));
+        let is_text = |line| if is_literal { str::from_utf8(line).is_ok() } else { as_text(line).is_some() };
         match line.filter(|line| line.len() <= self.max_bytes) {
             None => bad(format!("it has more than {} bytes", self.max_bytes)),
             Some(line) if may_be_binary || is_text(line) => Some(Ok((self.line_number, line))),

@@ -722,7 +722,7 @@ fn read_message_file(path: String, text: Option<&String>, is_data: bool) -> Resu
             };
             format!("at most {max_message_bytes} bytes fit in a message; {advice}")
         }
-        Ok(_) if !is_data && std::str::from_utf8(&bytes).is_err() => {
+        Ok(_) if !is_data && text_input::as_text(&bytes).is_none() => {
             format!("it is no text: {}, or name a subject, as in 'den/photo'", text_input::NOT_TEXT)
         }
         Ok(_) => return Ok(bytes),

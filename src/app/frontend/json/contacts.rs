@@ -22,14 +22,13 @@ pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {
 
 /// Encodes a peer or a room with the permissions that it has at this node.
 ///
-/// A peer can have three names: `name` as a contact, `device` in a private room's member list, and `leaf` as
-/// a small device that reaches a room through this node.
+/// A peer can have three names: `name` as a contact, `device` in a roster, and `leaf` as a leaf of this node.
 ///
 /// There are three lists of permissions: `rights` are the stored ones that apply now, `byName` those that are
-/// tied to the peer's name in a member list, and `configured` those from the node's options. `expiring`
-/// says how long the stored ones with an end still last.
+/// tied to the peer's name in a roster, and `configured` those from the node's options. `expiring` says how
+/// long the stored ones with an end still last.
 ///
-/// `namings` are the entries of member lists that match the name which the user gave in the command.
+/// `namings` are the entries of rosters that match the name which the user gave in the command.
 pub(super) fn holder(holder: &Holder) -> String {
     let object = match &holder.grantee {
         Grantee::Peer(peer) => Object::new().show("peerId", peer),

@@ -75,9 +75,7 @@ pub(super) fn alerts(mut object: Object, alerts: &LeafAlerts) -> Object {
     object
 }
 
-/// Adds `noLeaf` to the answer to `visit` if no leaf would receive messages with the client's subject. With
-/// `visit`, a client has the node join a room for as long as the client is connected. A subject is the label
-/// of a message, such as `kitchen/temp`.
+/// Adds `noLeaf` to the answer to `visit` if no leaf would receive messages with the client's subject.
 pub(super) fn no_leaf(ok: Object, why: Option<&NoLeaf>) -> Object {
     match why {
         _ if !features::LEAVES.is_built => ok,

@@ -13,7 +13,7 @@ use super::{
     value::{brief, field, number_text, parse_command, string},
 };
 use crate::{
-    app::{cli::path, frontend::limits},
+    app::frontend::limits,
     base::{
         base64, features, files,
         model::{
@@ -98,13 +98,9 @@ impl Fields {
         }
     }
 
-    /// Returns the field `path`. A typed path is unquoted and expanded here, since no shell has done that.
+    /// Returns the field `path`, with `~` expanded.
     pub(in crate::app::frontend) fn path(&self) -> Result<String, BadLine> {
-        let path = self.text("path")?;
-        if !self.is_typed {
-            return Ok(path::path(path));
-        }
-        Ok(files::expanded(&self.unquoted(path)))
+        Ok(files::expanded(&self.unquoted(self.text("path")?)))
     }
 
     /// Removes the quoting from a typed file name. When a file is dropped on a terminal, the terminal quotes

@@ -7,23 +7,23 @@ use crate::{
 };
 
 /// Adds the content and the delivery state of one message in the outbox.
-pub(super) fn line(object: Object, line: &OutboxMessage) -> Object {
+pub(super) fn line(object: Object, message: &OutboxMessage) -> Object {
     if !features::OUTBOX.is_built {
         return object;
     }
-    let (state, reason) = match line.state {
+    let (state, reason) = match message.state {
         OutboxState::Waiting(reason) => ("waiting", reason),
         OutboxState::Delivered => ("delivered", None),
         OutboxState::Dropped => ("dropped", None),
     };
-    content(object.show("room", &line.room).flag_if("private", line.is_private), &line.content)
-        .show("outboxId", &line.id)
+    content(object.show("room", &message.room).flag_if("private", message.is_private), &message.content)
+        .show("outboxId", &message.id)
         .text("state", state)
-        .number("timeMs", line.time_ms)
-        .maybe("messageId", line.message.map(|id| hex(&id)).as_ref())
-        .maybe("replyTo", line.reply.map(|other| hex(&other.id)).as_ref())
-        .maybe_number("replyTimeMs", line.reply.map(|other| other.time_ms as f64))
-        .maybe("corrects", line.corrects.map(|other| hex(&other.id)).as_ref())
+        .number("timeMs", message.time_ms)
+        .maybe("messageId", message.message.map(|id| hex(&id)).as_ref())
+        .maybe("replyTo", message.reply.map(|other| hex(&other.id)).as_ref())
+        .maybe_number("replyTimeMs", message.reply.map(|other| other.time_ms as f64))
+        .maybe("corrects", message.corrects.map(|other| hex(&other.id)).as_ref())
         .maybe("reason", reason.as_ref())
 }
 

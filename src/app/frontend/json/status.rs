@@ -32,8 +32,8 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     };
     let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
     let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
-    // `neglected` has what the user may have forgotten: small devices (leaves) that need attention, and
-    // private rooms whose keys the node has, but that it has not joined.
+    // `neglected` has what the user may have forgotten: leaves that need attention, and private rooms whose
+    // keys the node has, but that it has not joined.
     let ok = super::devices::alerts(ok, &neglected.leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))

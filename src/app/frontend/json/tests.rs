@@ -47,8 +47,9 @@ fn an_id_comes_back_as_it_was_written() {
 
 #[test]
 fn a_command_may_have_a_field_named_upgrade() {
-    assert!(Upgrade::parse(r#"{"cmd":"send","text":"a","upgrade":"fleet"}"#).is_none());
-    assert!(matches!(Upgrade::parse(r#"{"upgrade":"fleet"}"#), Some(Ok(Upgrade::Fleet { .. }))));
+    assert!(UpgradeLine::parse(r#"{"cmd":"send","text":"a","upgrade":"fleet"}"#).is_none());
+    let line = UpgradeLine::parse(r#"{"upgrade":"fleet"}"#).expect("an upgrade");
+    assert!(matches!(line.upgrade(), Ok(Upgrade::Fleet { .. })));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{
     BadLine, Fields, Reading,
     fields::{quote, value},
     object::Object,
-    value::{has_too_many_inner_values, string},
+    value::string,
 };
 use crate::{
     base::model::PeerName,
@@ -41,8 +41,6 @@ const SWITCHES: [&str; 6] = ["sockets", "allUsers", "list", "hold", "colour", "p
 /// The fields of a line that asks for an upgrade.
 pub(crate) struct UpgradeLine {
     fields: Fields,
-    /// Whether the line's lists were too long to be read.
-    has_lost_lists: bool,
 }
 
 impl UpgradeLine {
@@ -66,7 +64,7 @@ impl UpgradeLine {
                 _ => true,
             });
         }
-        Some(UpgradeLine { fields, has_lost_lists: has_too_many_inner_values(line) })
+        Some(UpgradeLine { fields })
     }
 
     /// Whether a terminal wants to attach to the node's chat. That upgrade is no [`Upgrade`].
@@ -107,12 +105,7 @@ impl UpgradeLine {
         };
         for &name in names {
             match name {
-                "from" | "namings" | "tags" | "except" | "join" => {
-                    if self.has_lost_lists && self.fields.value.has(name) {
-                        return Err(BadLine::new("bad_value", "the lists have too many entries".into()));
-                    }
-                    self.fields.texts(name)?;
-                }
+                "from" | "namings" | "tags" | "except" | "join" => _ = self.fields.texts(name)?,
                 "user" | "waitMs" => _ = self.fields.number(name)?,
                 _ if SWITCHES.contains(&name) => _ = self.fields.flag(name)?,
                 _ => _ = self.fields.optional(name)?,
@@ -172,18 +165,7 @@ impl UpgradeLine {
 }
 
 impl Upgrade {
-    /// Parses an upgrade request. Returns `None` if the line is not one.
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub(crate) fn parse(line: &str) -> Option<Result<Self, BadLine>> {
-        UpgradeLine::parse(line).map(|line| line.upgrade())
-    }
-
-    /// Encodes the request. This is the inverse of [`Self::parse`].
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub(crate) fn line(&self) -> String {
-        self.object().line()
-    }
-
+    /// Encodes the request, as [`UpgradeLine::upgrade`] reads it.
     pub(crate) fn object(&self) -> Object {
         let to = |word| Object::new().text("upgrade", word);
         match self {

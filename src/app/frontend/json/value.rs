@@ -7,35 +7,53 @@ use std::{collections::HashMap, fmt::Write as _};
 
 use tinyjson::{JsonParseError, JsonValue};
 
-use crate::{app::frontend::limits, base::scan};
+use crate::{app::frontend::limits, base::scan, engine::limits::GRANTS};
+
+/// Maximum number of values in a command, those of inner arrays and objects included. A command has few
+/// fields, but a client may add its own, and an upgrade has two lists of up to `GRANTS` entries.
+///
+/// This bounds the parsing time. A static binary takes some 17 µs to parse a number of 17 digits, four times
+/// that with an exponent, and a router 20 times as long (`cross/build` explains why). A line has room for
+/// 5,000 such numbers.
+const COMMAND_VALUES: usize = 1024;
+
+const _: () = assert!(2 * GRANTS < COMMAND_VALUES, "the lists of an upgrade fit");
 
 /// Parses one JSON value. The error completes a sentence about the text ("is not JSON: ..."), and may quote
 /// much of it.
 pub(super) fn parse(text: &str) -> Result<JsonValue, String> {
-    parse_flat_object(text).map_or_else(|| Shape::of(text).parse(text), Ok)
+    parse_at_most(text, usize::MAX)
 }
 
-/// Parses a command in bounded time and memory. If its inner arrays and objects have more values in total
-/// than any command needs, all of them are returned empty.
+/// Like [`parse`], in bounded time and memory.
 pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
+    parse_at_most(text, COMMAND_VALUES)
+}
+
+fn parse_at_most(text: &str, max_values: usize) -> Result<JsonValue, String> {
     if let Some(value) = parse_flat_object(text) {
         return Ok(value);
     }
-    let shape = Shape::of(text);
-    let max_commas = limits::COMMAND_COMMAS;
-    if shape.commas > max_commas {
-        return Err(format!("has more than {max_commas} commas between its fields, or lacks a quote"));
+    // For a text that is not JSON, these counts are at least what tinyjson meets before it finds the error.
+    let mut depth = 0_usize;
+    let mut values = 0;
+    for (_, byte) in BytesOutsideStrings::of(text) {
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        // tinyjson recurses for each level, and could overflow the stack.
+        if depth > limits::JSON_DEPTH {
+            return Err(format!("is nested more than {} deep, or lacks a quote", limits::JSON_DEPTH));
+        }
+        // An opening bracket begins the first value of an array or object, and a comma each further one.
+        values += usize::from(matches!(byte, b'[' | b'{' | b','));
+        if values > max_values {
+            return Err(format!("has more than {max_values} values, or lacks a quote"));
+        }
     }
-    if shape.inner_values <= max_commas || shape.depth > limits::JSON_DEPTH {
-        return shape.parse(text);
-    }
-    // tinyjson's error is dropped, since its position would refer to the emptied text.
-    with_inner_values_emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
-}
-
-/// Whether [`parse_command`] empties the inner arrays and objects of this text.
-pub(super) fn has_too_many_inner_values(text: &str) -> bool {
-    Shape::of(text).inner_values > limits::COMMAND_COMMAS
+    text.parse().map_err(|e: JsonParseError| format!("is not JSON: {e}"))
 }
 
 /// Returns the source text of a numeric field, since an `f64` would lose digits. `object` must be valid JSON.
@@ -72,58 +90,6 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     number
 }
 
-/// Returns the text of an object with its inner arrays and objects emptied, or `None` if one of them is not
-/// JSON.
-///
-/// tinyjson checks them one element at a time, so that it never holds more than a few values. At each comma
-/// or closing bracket of an inner value, the element before it is validated and dropped. For example,
-/// `{"a":[true,null],"b":1}` is checked as `[true,0]` and as `[0,null]`, and becomes `{"a":[],"b":1}`.
-fn with_inner_values_emptied(text: &str) -> Option<String> {
-    let mut output = String::new();
-    // The positions in `output` of the brackets that are not closed yet.
-    let mut open_brackets = Vec::new();
-    // How much of `text` has been handled.
-    let mut copied = 0;
-    for (at, byte) in BytesOutsideStrings::of(text) {
-        let is_opening = matches!(byte, b'[' | b'{');
-        let is_in_inner_value = open_brackets.len() >= 2;
-        let needs_handling = is_in_inner_value && matches!(byte, b'0'..=b'9' | b',' | b']' | b'}');
-        if !is_opening && !needs_handling {
-            continue;
-        }
-        output += &text[copied..at];
-        copied = at + 1;
-        if is_opening {
-            open_brackets.push(output.len());
-        } else if byte.is_ascii_digit() {
-            // Only the number's validity matters. So keep two digits of a run at most, and turn 2 to 9 into
-            // 1: `9075` becomes `10`, which is parsed quickly, and the invalid `007` becomes `00`.
-            if !matches!(output.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
-                output.push(char::from(byte.min(b'1')));
-            }
-            continue;
-        } else {
-            let start = *open_brackets.last()?;
-            // Validate the element that ends here, and drop it. A comma needs an element on both sides, so
-            // `[true,` is validated as `[true,0]`, and then kept as `[0,`.
-            let (filler, closing) = match (byte, output.as_bytes()[start]) {
-                (b',', b'[') => ("0", "]"),
-                (b',', _) => ("\"\":0", "}"),
-                // `byte` is the closing bracket itself.
-                _ => {
-                    open_brackets.pop();
-                    ("", "")
-                }
-            };
-            [&output[start..], &text[at..copied], filler, closing].concat().parse::<JsonValue>().ok()?;
-            output.truncate(start + 1);
-            output += filler;
-        }
-        output.push(char::from(byte));
-    }
-    Some(output + &text[copied..])
-}
-
 /// Iterates over the bytes of a JSON text that are outside of strings, with their positions.
 struct BytesOutsideStrings<'a> {
     bytes: &'a [u8],
@@ -151,47 +117,6 @@ impl Iterator for BytesOutsideStrings<'_> {
                 _ => return Some((self.at - 1, byte)),
             }
         }
-    }
-}
-
-/// Properties of a text that are checked before tinyjson parses it.
-///
-/// They are exact for valid JSON. For any other text they are at least what tinyjson meets before it finds the error.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Shape {
-    /// The greatest number of nested arrays and objects. tinyjson recurses for each, and could overflow the stack.
-    depth: usize,
-    /// The number of commas between the fields of the outermost object.
-    commas: usize,
-    /// The number of values in inner arrays and objects. An empty array or object counts as one.
-    inner_values: usize,
-}
-
-impl Shape {
-    fn of(text: &str) -> Self {
-        let mut depth = 0_usize;
-        let mut shape = Shape::default();
-        for (_, byte) in BytesOutsideStrings::of(text) {
-            match byte {
-                b'[' | b'{' => depth += 1,
-                b']' | b'}' => depth = depth.saturating_sub(1),
-                b',' if depth < 2 => shape.commas += 1,
-                _ => {}
-            }
-            // An opening bracket begins the first value of an array or object, and a comma each further one.
-            if depth > 1 && matches!(byte, b'[' | b'{' | b',') {
-                shape.inner_values += 1;
-            }
-            shape.depth = shape.depth.max(depth);
-        }
-        shape
-    }
-
-    fn parse(self, text: &str) -> Result<JsonValue, String> {
-        if self.depth > limits::JSON_DEPTH {
-            return Err(format!("is nested more than {} deep, or lacks a quote", limits::JSON_DEPTH));
-        }
-        text.parse().map_err(|e: JsonParseError| format!("is not JSON: {e}"))
     }
 }
 
@@ -249,10 +174,12 @@ fn plain_length(text: &str) -> usize {
 
 /// Parses the common case several times as fast as tinyjson: an object of strings, booleans and small
 /// numbers, without white space or rare escapes. After `None`, the text may still be valid JSON.
+///
+/// tinyjson takes 1 µs for each message of 128 bytes, which `bench/pipe` would pay at both of its ends.
 fn parse_flat_object(text: &str) -> Option<JsonValue> {
     let mut rest = text.strip_prefix('{')?;
     let mut fields = HashMap::with_capacity(14);
-    for _ in 0..limits::COMMAND_COMMAS {
+    for _ in 0..COMMAND_VALUES {
         let name = take_string(&mut rest)?;
         rest = rest.strip_prefix(':')?;
         let value = if rest.starts_with('"') {
@@ -302,10 +229,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    fn depth(text: &str) -> usize {
-        Shape::of(text).depth
-    }
 
     /// The depth of a parsed value.
     fn depth_of(value: &JsonValue) -> usize {
@@ -373,24 +296,15 @@ mod tests {
     }
 
     #[test]
-    fn a_command_may_have_large_fields_of_its_own_which_are_not_kept() {
-        let list = r#"{"a":[1e-07,"],"]},-1234567890.1234567e300,"#.repeat(2000);
-        let text = format!(r#"{{"x":[{list}0],"limit":25e1}}"#);
-        assert_eq!(with_inner_values_emptied(&text).as_deref(), Some(r#"{"x":[],"limit":25e1}"#));
-        let command = parse_command(&text).expect("JSON");
-        assert_eq!(field(&command, "x"), Some(&JsonValue::Array(Vec::new())));
-        assert_eq!(field(&command, "limit"), Some(&JsonValue::Number(250.0)));
-        for end in ["", ",0", "007", "1.", "0}", r#"{"a":1,}"#, "{,}", "é"] {
-            assert!(parse_command(&format!(r#"{{"x":[{list}{end}]}}"#)).is_err(), "{end}");
+    fn the_values_of_a_command_are_limited() {
+        let flat = |values: usize| format!(r#"{{"a":"b,c"{}}}"#, r#","d":1"#.repeat(values - 1));
+        let nested = |values: usize| format!(r#"{{"a":["],"{}]}}"#, ",1e5".repeat(values - 2));
+        for object in [flat, nested] {
+            assert!(parse_command(&object(COMMAND_VALUES)).is_ok());
+            let why = parse_command(&object(COMMAND_VALUES + 1)).expect_err("too many");
+            assert!(why.contains("more than 1024 values"), "{why}");
+            assert!(parse(&object(COMMAND_VALUES + 1)).is_ok());
         }
-    }
-
-    #[test]
-    fn the_fields_of_a_command_are_limited() {
-        let object = |commas| format!(r#"{{"a":"b,c"{}}}"#, r#","d":1e5"#.repeat(commas));
-        assert!(parse_command(&object(limits::COMMAND_COMMAS)).is_ok());
-        let why = parse_command(&object(limits::COMMAND_COMMAS + 1)).expect_err("too many");
-        assert!(why.contains("commas between its fields"), "{why}");
     }
 
     #[test]
@@ -421,30 +335,14 @@ mod tests {
         }
 
         #[test]
-        fn emptying_does_not_change_what_is_json(
-            inner in r#"([\[\]{},]|"a":|"\]"|-?[0-9]{1,4}(\.[0-9]{0,3})?(e[0-9]{0,3})?|null| ){0,7}"#,
-            tree in values(),
-        ) {
-            let is_json = |text: &str| text.parse::<JsonValue>().is_ok();
-            let tree = tree.stringify().expect("strings can be written");
-            for text in [format!("[{inner}]"), format!("{{{inner}}}"), format!("[{tree},{inner}]")] {
-                let text = format!(r#"{{"x":{text}}}"#);
-                prop_assert_eq!(with_inner_values_emptied(&text).is_some_and(|text| is_json(&text)), is_json(&text), "{}", text);
-            }
-        }
-
-        #[test]
         fn the_depth_is_that_of_the_value(value in values()) {
             let text = value.stringify().expect("strings can be written");
-            prop_assert_eq!(depth(&text), depth_of(&value), "{}", text);
-            prop_assert_eq!(depth(&value.format().expect("the same")), depth_of(&value));
             prop_assert_eq!(parse(&text).ok(), (depth_of(&value) <= limits::JSON_DEPTH).then_some(value));
         }
 
         #[test]
         fn any_text_is_a_value_or_an_error(text: String) {
             let _ = parse(&text);
-            let _ = with_inner_values_emptied(&format!("{{[{text}"));
         }
 
         #[test]

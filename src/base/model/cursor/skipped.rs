@@ -6,6 +6,10 @@ use std::{fmt, ops::Range};
 use super::{Author, Position, SequenceNumber};
 use crate::base::model::{Timestamp, limits};
 
+/// Maximum number of skipped ranges that a cursor lists for one author. It equals the number of missing
+/// ranges of one run that a node requests from the members to which it is connected.
+const CURSOR_AUTHOR_RANGES: usize = limits::SPANS;
+
 /// The skipped ranges of a cursor, oldest first.
 ///
 /// A full list forgets a range. This can lose a message that was already reported as missing, but never
@@ -13,8 +17,7 @@ use crate::base::model::{Timestamp, limits};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Skipped(Vec<SkippedRange>);
 
-/// Consecutive skipped messages in one run, which is the sequence that an author has numbered since one
-/// start.
+/// Consecutive skipped messages in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SkippedRange {
     pub(crate) author: Author,
@@ -55,7 +58,7 @@ impl Skipped {
         self.evict_excess(author);
     }
 
-    /// Removes the `lines` messages before `end`, because they were read or are not wanted.
+    /// Removes this many `messages` before `end`, because they were read or are not wanted.
     pub(crate) fn remove(&mut self, end: Position, messages: u32) {
         let Some(at) = self.0.iter().position(|range| range.contains_message_before(end)) else { return };
         // Split the range into the parts before and after the messages. An empty part is dropped below.
@@ -81,7 +84,7 @@ impl Skipped {
     /// are not gaps.
     fn evict_excess(&mut self, author: Author) {
         let is_author_over_limit =
-            self.0.iter().filter(|range| range.author == author).count() > limits::CURSOR_AUTHOR_RANGES;
+            self.0.iter().filter(|range| range.author == author).count() > CURSOR_AUTHOR_RANGES;
         let candidates = (0..self.0.len()).filter(|at| !is_author_over_limit || self.0[*at].author == author);
         let must_evict = is_author_over_limit || self.0.len() > limits::CURSOR_RANGES;
         // `min_by_key` returns the first of equal entries, and `false` sorts before `true`.
@@ -154,7 +157,7 @@ mod tests {
     fn an_author_with_many_gaps_loses_only_its_own_oldest_and_all_stay_within_the_bound() {
         let mut skipped = Skipped::default();
         skipped.insert(gap(8, 0..1));
-        (0..=limits::CURSOR_AUTHOR_RANGES as u32).for_each(|n| skipped.insert(gap(4, 2 * n..2 * n + 1)));
+        (0..=CURSOR_AUTHOR_RANGES as u32).for_each(|n| skipped.insert(gap(4, 2 * n..2 * n + 1)));
         (3..2000).for_each(|n| skipped.insert(SkippedRange { is_gap: false, ..gap(4 * n, 0..1) }));
         let has = [behind(8, 0), behind(4, 0), behind(4, 2)].map(|end| skipped.find(end).is_some());
         assert_eq!((has, skipped.0.len()), ([true, false, true], limits::CURSOR_RANGES));

@@ -1,22 +1,17 @@
 //! Repairs invitations that another program has treated as URLs, by percent-encoding them or by putting
 //! slashes around the room's name.
 //!
-//! An invitation has the form `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private
-//! room. It may also have an address in a parameter `m=`. In percent-encoding, `%3a` is `:`, `%3f` is `?`,
-//! `%3d` is `=`, `%26` is `&`, and `%25` is the `%` of a text that was encoded again.
+//! In percent-encoding, `%3a` is `:`, `%3f` is `?`, `%3d` is `=`, `%26` is `&`, and `%25` is `%`.
 
 use super::{SCHEME, decode_percent};
-
-/// Maximum number of times that a link may have been encoded: by a web page, a mail program and a link
-/// scanner.
-const MAX_ENCODING_LAYERS: usize = 3;
 
 /// The possible beginnings of encoded parameters. `%3f` alone is not enough, since a room's name may contain
 /// a `?`.
 const ENCODED_PARAMETERS: [&str; 8] =
     ["%3fp%", "%3fp&", "%3fp#", "%3fp=", "%3fa%3d", "%3fa=", "%3fm%3d", "%3fm="];
 
-/// Whether a text begins with `warren:` whose colon is encoded once (`%3a`) or repeatedly (`%253a`).
+/// Whether a text begins with `warren:` whose colon is encoded once (`%3a`) or repeatedly (`%253a`). The
+/// latter is not decoded, but must not be taken for the name of a room.
 pub(super) fn has_encoded_scheme(text: &str) -> bool {
     let Some((start, rest)) = text.split_at_checked("warren%".len()) else { return false };
     // Each further layer of encoding puts another `25` after the `%`.
@@ -24,15 +19,12 @@ pub(super) fn has_encoded_scheme(text: &str) -> bool {
     start.eq_ignore_ascii_case("warren%") && matches!(escape.as_bytes(), [b'3', b'a' | b'A', ..])
 }
 
-/// Decodes the first invitation in a text that is wholly or partly percent-encoded.
+/// Removes one layer of percent-encoding from the first invitation in a text that has such a layer.
 pub(super) fn decoded(mut text: String) -> String {
-    for _ in 0..MAX_ENCODING_LAYERS {
-        let lower = text.to_ascii_lowercase();
-        let Some(at) = lower.match_indices("warren").map(|(at, _)| at).find(|at| is_encoded(&lower[*at..]))
-        else {
-            break;
-        };
-        let Some(link) = decode_once(&text[at..]) else { break };
+    let lower = text.to_ascii_lowercase();
+    if let Some((at, _)) = lower.match_indices("warren").find(|(at, _)| is_encoded(&lower[*at..]))
+        && let Some(link) = decode_link(&text[at..])
+    {
         text.replace_range(at.., &link);
     }
     text
@@ -53,8 +45,8 @@ fn is_encoded(link: &str) -> bool {
         && (word.ends_with("%3fp") || ENCODED_PARAMETERS.iter().any(|start| word.contains(start)))
 }
 
-/// Removes one layer of percent-encoding from the invitation at the start of `link`.
-fn decode_once(link: &str) -> Option<String> {
+/// Decodes the invitation at the start of `link`.
+fn decode_link(link: &str) -> Option<String> {
     let (word, rest_of_link) = split_word(link);
     if rest_of_link.starts_with('?') {
         // The parameters are plain, so only the scheme and the name are decoded.

@@ -99,6 +99,16 @@ fn the_same_holds_for_an_invitation_to_a_public_room() {
 }
 
 #[test]
+fn an_invitation_that_is_encoded_twice_is_refused_and_its_secret_hidden() {
+    let secret = secret(&mut fastrand::Rng::with_seed(6));
+    for line in [format!("warren:family?p&{ADDRESSES}#{secret}"), "warren:family".into()] {
+        let text = escaped(&line).replace('%', "%25");
+        assert!(Invitation::is_meant(&text) && text.parse::<Invitation>().is_err(), "{text}");
+        assert!(!has_part(&Invitation::hide_secrets(&text), &secret));
+    }
+}
+
+#[test]
 fn an_invitation_that_is_cut_short_never_leads_to_a_public_room() {
     let line = format!("warren:family?p&{ADDRESSES}#{}", secret(&mut fastrand::Rng::with_seed(2)));
     for end in "warren:family?p".len()..line.len() {

@@ -38,7 +38,7 @@ pub(in crate::transport::quic) fn certificate(
 
 /// Encodes the start of a day as the time of a certificate (RFC 5280, section 4.1.2.5).
 fn midnight(days: u64) -> Vec<u8> {
-    let (year, month, day) = calendar::date(days);
+    let (year, month, day) = calendar::date(days.cast_signed());
     let time = format!("{year:04}{month:02}{day:02}000000Z");
     // `UTCTime` has a year of two digits, so the century is skipped.
     let (tag, start) = if year < 2050 { (der::UTC_TIME, 2) } else { (der::GENERALIZED_TIME, 0) };

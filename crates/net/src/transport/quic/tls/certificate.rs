@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 use libp2p::{PeerId, identity::PublicKey};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use warren_base::calendar::days_since_1970;
 
 use super::{
     CertificateError, EXTENSION, PREFIX,
@@ -275,14 +276,4 @@ fn number(digits: &[u8]) -> Option<i64> {
     digits
         .iter()
         .try_fold(0, |number, digit| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0')))
-}
-
-/// Converts a date of the proleptic Gregorian calendar to days since 1970. The calculation lets the year
-/// begin in March, so that a leap day is its last day; from there on, any five months have 153 days. 719,468
-/// is the number of days from 1 March of the year 0 to 1 January 1970.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let months = (month + 9) % 12;
-    let years = year - i64::from(month <= 2);
-    let leap_days = years.div_euclid(4) - years.div_euclid(100) + years.div_euclid(400);
-    years * 365 + leap_days + (months * 153 + 2) / 5 + day - 1 - 719_468
 }
