@@ -50,7 +50,7 @@ struct AttestationResponse {
 pub struct Attestation {
     /// Whether the relay sees the peer at the IP address in question.
     pub is_seen: bool,
-    /// Whether the relay sees the peer at a private IPv4 address, so that both are behind the same NAT.
+    /// Whether the relay sees the peer at a private address, so that both are behind the same NAT.
     pub is_neighbour: bool,
 }
 
@@ -91,7 +91,7 @@ pub async fn respond(
         let mut attestation = Attestation::default();
         for (_, ip) in seen.iter().filter(|(other, _)| Some(*other) == peer) {
             attestation.is_seen |= Some(*ip) == stated;
-            attestation.is_neighbour |= ip.is_ipv4() && scope::is_local(*ip);
+            attestation.is_neighbour |= scope::is_local(*ip);
         }
         let response = AttestationResponse { seen: attestation.is_seen, neighbour: attestation.is_neighbour };
         frame::write(&mut stream, &response).await?;
@@ -141,14 +141,20 @@ mod tests {
     #[test]
     fn a_relay_attests_only_what_it_sees_of_that_peer() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("valid");
-        let [far, near, stranger] = [(); 3].map(|()| PeerId::random());
-        let seen = [(far, ip("203.0.113.7")), (far, ip("2001:db8::7")), (near, ip("192.168.1.2"))];
+        let [far, near, by_ipv6, stranger] = [(); 4].map(|()| PeerId::random());
+        let seen = [
+            (far, ip("203.0.113.7")),
+            (far, ip("2001:db8::7")),
+            (near, ip("192.168.1.2")),
+            (by_ipv6, ip("fd00::3")),
+        ];
         for (peer, stated, is_seen, is_neighbour) in [
             (far, "203.0.113.7", true, false),
             (far, "2001:db8::7", true, false),
             (far, "192.168.1.2", false, false),
             (near, "192.168.1.2", true, true),
             (near, "203.0.113.7", false, true),
+            (by_ipv6, "192.168.1.3", false, true),
             (stranger, "192.168.1.2", false, false),
         ] {
             let (a, b) = duplex();

@@ -16,6 +16,7 @@ use warren_lab::home::{self, Home};
 use warren_lab::kind::Kind;
 use warren_lab::node::{Event, Node, PROMPTLY};
 use warren_lab::program::{self, Data, Profile, Program};
+use warren_lab::relay_site::{MANUAL_PORTS, open_only};
 use warren_lab::sites::{self, FORWARDED, Translation};
 use warren_lab::table::{Limit, bounded};
 use warren_lab::{Host, World, verdict};
@@ -270,6 +271,7 @@ impl Stage<'_> {
     fn relay(&self) -> Result<(Node, [String; 2])> {
         let home = Home::new(&self.world.lab, Kind::Public, "relay", 1)?;
         self.world.lab.ip(&home.host, &["-6 addr flush scope global"])?;
+        open_only(&self.world.lab, &home.host, MANUAL_PORTS)?;
         self.world.place(&home.host, self.others.relay("relay", 1000)).start_public()
     }
 

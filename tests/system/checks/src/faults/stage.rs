@@ -8,6 +8,7 @@ use warren_lab::home::Home;
 use warren_lab::kind::Kind;
 use warren_lab::node::Node;
 use warren_lab::program::Program;
+use warren_lab::relay_site::{MANUAL_PORTS, open_only};
 use warren_lab::wait::sleep_until;
 use warren_lab::{EventLog, Launch, World};
 
@@ -149,6 +150,7 @@ impl Stage<'_> {
             self.relays.push(place);
         }
         for n in 0..self.relays.len() {
+            open_only(&self.world.lab, &self.relays[n].home.host, MANUAL_PORTS)?;
             let known = self.start_relay(n)?;
             self.world.known.extend(known);
         }
