@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, object, until};
 
-/// The publisher knows the reader by its name, and so that it is no older node.
+/// The publisher knows the reader by its name.
 fn pair(of_publisher: &[&str], of_reader: &[&str]) -> (Node, Node) {
     let mut ada = Node::called("ada", of_publisher);
     let bob = Node::called("bob", &[&["--bootstrap", &ada.addr], of_reader].concat());
@@ -31,7 +31,7 @@ fn page_of(node: &mut Node, fields: &str) -> Vec<Json> {
     node.wait("a page", |event| event.text("cmd") == "history").list("messages")
 }
 
-/// The lines that a program of 0.2 gets, which asks for each page by the oldest time of the one before.
+/// The lines that a program gets that asks for each page by the oldest time of the one before.
 fn all_pages(node: &mut Node, fields: &str) -> String {
     let (mut read, mut before) = (String::new(), String::new());
     loop {

@@ -290,7 +290,8 @@ struct Content {
     text: String,
 }
 
-/// Everybody can sign for the neutral element of Ed25519. Version 0.1 forwards that, so its sender is not to blame.
+/// Everybody can sign for the neutral element of Ed25519. RFC 8032 allows that key, so its sender is not to
+/// blame.
 #[test]
 fn a_key_that_proves_nothing_is_ignored() {
     let (mut target, mut beyond) = two();
@@ -317,6 +318,26 @@ fn a_key_that_proves_nothing_is_ignored() {
     beyond.hear("still trusted");
     nothing_but(&mut beyond, 1);
     assert!(target.other_messages().is_empty());
+}
+
+/// Such a member announces itself without a message number.
+#[test]
+fn a_member_that_is_too_old_is_named_once_and_still_heard() {
+    let (mut target, _beyond) = two();
+    let old = Hostile::meet(&target.addr);
+    let key = Keypair::generate_ed25519();
+    let room = "lobby".parse().expect("a room");
+    let nick = "old".parse().expect("a nickname");
+    let here = Body::Here(Vec::new(), Vec::new());
+    let now = now_ms();
+    for (n, body) in (0..).zip([here.clone(), here, Body::text("still heard")]) {
+        old.say(&seal(&key, &room, &nick, Timestamp::from_ms(now + n), &body).expect("signs"));
+    }
+    target.hear("still heard");
+    let warning = format!("the warren of {} in 'lobby' is too old", key.public().to_peer_id());
+    target.program.until_logged(&warning);
+    let log = target.program.log();
+    assert_eq!(log.matches("is too old").count(), 1, "{log}");
 }
 
 /// gossipsub forgets an id after a while; the replay filter does not.

@@ -168,20 +168,7 @@ impl Clock {
         self.latest
     }
 
-    /// Records a timestamp that a neighbour at `ip` has just issued and sent.
-    #[cfg(test)]
-    pub(crate) fn on_neighbour(
-        &mut self,
-        peer: PeerId,
-        ip: IpAddr,
-        time: Timestamp,
-        wall: SystemTime,
-        now: Instant,
-    ) {
-        self.on_envelope(peer, ip, (time, &Header::default()), wall, now);
-    }
-
-    /// Like [`Self::on_neighbour`], but takes the lead in the envelope's header into account.
+    /// Records a timestamp that a neighbour at `ip` has just issued and sent, with its envelope's header.
     fn on_envelope(
         &mut self,
         peer: PeerId,
@@ -190,7 +177,6 @@ impl Clock {
         wall: SystemTime,
         now: Instant,
     ) {
-        // `shown_time` subtracts the lead from the timestamp.
         let time = header.shown_time(time);
         if !time.is_plausible() {
             return;

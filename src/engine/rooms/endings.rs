@@ -220,8 +220,8 @@ impl Endings {
             && now - began < millis(RESTORE_REPORT_PERIOD)
             && self.runs.iter().all(|other| other.room != room)
         {
-            // A cursor (a reader's record of how far it has read) uses the ID just after a cut run, so the
-            // next run must not have that ID. Hence two steps back from `time`, and not one.
+            // A cursor uses the ID just after a cut run, so the next run must not have that ID. Hence two
+            // steps back from `time`, and not one.
             let run = time.previous().previous().bits();
             self.add(Ending { room, run, flags: CUT, began, ..Ending::default() }, now);
         }

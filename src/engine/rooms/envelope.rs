@@ -13,14 +13,14 @@
 //!   string  room    = 3;  // the topic, so that a message cannot be replayed into another room
 //!   string  nick    = 4;
 //!   fixed64 time    = 5;  // hybrid logical clock: 48 bits of ms since 1970, 16 bits of count
-//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 letter; 7 typing, 8 missing: see `marks.rs`
+//!   uint32  kind    = 6;  // 1 text, 2 action, 3 here, 4 gone, 5 data, 6 direct; 7 typing, 8 missing: see `marks.rs`
 //!   string  text    = 7;  // for kinds 1, 2 and 6
 //!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
 //!   string  subject = 9;  // for kind 5, as the next two
 //!   bytes   bytes   = 10;
 //!   bool    retain  = 11; // members keep the latest value of the subject; for kind 3: the author is an MQTT broker of the room
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `direct/wire.rs`
-//!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
+//!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`
 //!   uint64  run_age = 20; // milliseconds since that run began, if `time` has jumped or stood still meanwhile
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
@@ -157,8 +157,8 @@ impl Body {
         matches!(self, Body::Said(_))
     }
 
-    /// Returns how many messages this counts as, in statistics and for rate limits. An envelope with the
-    /// numbered messages of an MQTT server (a series) counts as one, as in 0.2.
+    /// Returns how many messages this counts as, in statistics and for rate limits. An envelope of a series
+    /// counts as one.
     pub(crate) fn messages(&self) -> u32 {
         match self {
             Body::Said(content) if !content.is_of_series() => content.messages(),
@@ -522,8 +522,8 @@ impl Unverified {
                     };
                     Body::Said(Said::Data(data))
                 }
-                // Data with an invalid subject counts as an unknown kind and not as an error, because version
-                // 0.1 forwards it.
+                // Data with an invalid subject counts as an unknown kind and not as an error, so that a later
+                // release can allow more subjects.
                 Err(_) => Body::Unknown(KIND_DATA),
             },
             KIND_DIRECT => Body::Direct(content.text),

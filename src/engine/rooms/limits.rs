@@ -24,8 +24,8 @@ pub(crate) const MUTED_FILE_BYTES: u64 = 64 * 1024;
 /// Maximum value of `--author-rate`, in messages per second.
 pub(crate) const AUTHOR_RATE_MOST: u64 = 1000;
 
-/// An author may send a burst of `--author-rate` times this many messages. A pasted text has several
-/// messages.
+/// An author may send a burst of `--author-rate` times this many messages. Each line of a pasted text is a
+/// message.
 pub(crate) const AUTHOR_BURST_SECONDS: u32 = 10;
 
 /// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
@@ -89,14 +89,14 @@ pub(crate) const SEARCHED_EDITS: usize = 4096;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
-/// Maximum bytes of an edited text. The message of an edit carries both this text and the message's
+/// Maximum bytes of an edited text. The correction for an edit carries both this text and the message's
 /// replacement. In a private room the replacement is a frame itself, and 4 KiB is the largest of
 /// `FRAME_SIZES` that fits.
 pub(crate) const EDIT_BYTES: usize = 3000;
 
 const _: () = assert!(EDIT_BYTES + 1024 < FRAME_SIZES[2]);
 
-/// Maximum characters of a quote: enough to recognise a message, within one message of a terminal.
+/// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
 pub(crate) const QUOTE_CHARS: usize = 50;
 
 const _: () =
@@ -123,8 +123,8 @@ pub(crate) const REPLAY_WINDOW: usize = 128;
 /// A router verifies 500 per second.
 pub(crate) const TRACES: usize = 32 * 1024;
 
-/// Maximum number of messages of plain rooms (those in a format for other libp2p programs) that are
-/// remembered by author and sequence number, at 16 bytes each: half a megabyte.
+/// Maximum number of messages of plain rooms that are remembered by author and sequence number, at 16 bytes
+/// each: half a megabyte.
 pub(crate) const PLAIN_SEEN: usize = 32 * 1024;
 
 /// How far the first message of an unknown author may be behind this node's time. An older message counts as
@@ -267,8 +267,8 @@ pub(crate) const CONFIRM_PATIENCE_MOST: Duration = Duration::from_secs(5 * 60);
 /// How often a waiting publisher compares histories with the members that have not acknowledged its messages.
 pub(crate) const CONFIRM_RETRY_INTERVAL: Duration = HISTORY_PACE;
 
-/// How long a neighbour of an older version has to stay connected to count as a receiver. It may be a
-/// `warren pub`, which leaves within half a second.
+/// How long a neighbour that sends no acknowledgements has to stay connected to count as a receiver. A peer
+/// that is there only to send leaves within half a second.
 pub(crate) const CONFIRM_MIN_CONNECTED: Duration = Duration::from_secs(1);
 
 /// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.

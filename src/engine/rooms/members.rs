@@ -33,11 +33,6 @@ use crate::{
     net::shares,
 };
 
-/// How long a neighbour that has not announced itself is assumed to run warren 0.1 or 0.2. Meanwhile this
-/// node sends no batches (several messages in one envelope). The time is limited, since other libp2p programs
-/// never announce themselves.
-const VERSION_UNKNOWN_TIME: Duration = Duration::from_secs(3);
-
 /// Maximum number of departed members that get their nicknames back when they return: enough for a small room
 /// whose members all restart at once.
 const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
@@ -76,8 +71,7 @@ pub struct Member {
     last_chat: Option<Instant>,
     /// When its last accepted typing mark arrived.
     last_typing: Option<Instant>,
-    /// The time of its last announcement, or 0 if it is not known to answer when members ask whether it is
-    /// still online.
+    /// The time of its last announcement, or 0 before the first.
     last_announcement: Timestamp,
     /// How far its clock was ahead of this node's at that announcement, in the units of [`Timestamp::bits`].
     /// The value wraps around for a clock that is behind.
@@ -86,8 +80,6 @@ pub struct Member {
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
     is_neighbour: bool,
-    /// Whether it runs version 0.1 or 0.2, which do not number their messages.
-    is_older_version: bool,
     /// The longer `--offline-after` of the member and of this node, if both have one and so use heartbeats.
     pulse: Option<OfflineAfter>,
 }
@@ -159,24 +151,6 @@ impl Members {
         self.renamings = order.wrapping_add(u32::from(is_renamed));
         let is_known = change == MemberChange::None && self.by_peer.contains_key(&peer);
         if is_known && is_renamed { MemberChange::Renamed } else { change }
-    }
-
-    /// Records whether a member runs version 0.1 or 0.2.
-    pub(super) fn set_older_version(&mut self, peer: &PeerId, is_older_version: bool) {
-        if let Some(member) = self.by_peer.get_mut(peer) {
-            member.is_older_version = is_older_version;
-        }
-    }
-
-    /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
-    pub(super) fn has_older_version(&self, now: Instant) -> bool {
-        let is_new = |member: &Member| member.nick.is_none() && now < member.joined_at + VERSION_UNKNOWN_TIME;
-        self.by_peer.values().any(|member| member.is_older_version || is_new(member))
-    }
-
-    /// Whether a member has sent a chat message since it joined.
-    pub(super) fn has_spoken(&self, peer: &PeerId) -> bool {
-        self.by_peer.get(peer).is_some_and(|member| member.last_chat.is_some())
     }
 
     /// Applies the rate limit to a member's typing mark. Returns whether the mark is accepted, or `None` if
@@ -305,7 +279,6 @@ impl Members {
             skew: 0,
             from: None,
             is_neighbour: false,
-            is_older_version: false,
             pulse: None,
         };
         update(&mut member);
@@ -487,14 +460,13 @@ mod tests {
     fn a_neighbour_that_never_announced_itself_here_is_gone_if_it_does_not_answer_the_room() {
         let (mut members, now) = (Members::default(), Instant::now());
         let (patience, time) = (OfflineAfter::new(5).expect("in range"), Timestamp::from_bits(1));
-        let peers @ [dead, alive, older] = [(); 3].map(|()| PeerId::random());
+        let peers @ [dead, alive] = [(); 2].map(|()| PeerId::random());
         members.set_patience(patience);
         for peer in peers {
             members.subscribed(peer, now);
-            members.set_older_version(&peer, peer == older);
             members.on_asked(&peer, Some((PeerId::random(), time)), now);
         }
-        members.announced(&alive, Some(time), Some(patience));
+        members.announced(&alive, time, Some(patience));
         let end = now + patience.answer();
         members.take_due_questions(end);
         assert_eq!([members.next_gone(end), members.next_gone(end)], [Some(dead), None]);
@@ -509,9 +481,9 @@ mod tests {
         let counts = [deaf, deaf, deaf, other].map(|asker| {
             let alive = PeerId::random();
             members.subscribed(alive, now);
-            members.announced(&alive, Some(Timestamp::from_bits(1)), patience);
+            members.announced(&alive, Timestamp::from_bits(1), patience);
             members.on_asked(&alive, Some((asker, Timestamp::from_bits(2))), now);
-            members.announced(&alive, Some(Timestamp::from_bits(3)), patience);
+            members.announced(&alive, Timestamp::from_bits(3), patience);
             members.take_false_suspicions()
         });
         assert_eq!(counts, [1, 0, 0, 1]);

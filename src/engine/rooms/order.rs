@@ -63,7 +63,7 @@ const ORDER_SILENT_AUTHORS: usize = 64;
 
 /// The ordering stage of one room.
 pub(crate) struct Order {
-    /// The state of each author, by [`sequence::key_of`].
+    /// The state of each author.
     sequences: FlatMap<Author, Box<Sequence>>,
     /// The record of which messages of each run have arrived.
     pub(crate) ledger: Ledger,
@@ -115,7 +115,7 @@ impl Order {
     /// A released batch gets its offset at once. The log takes it from [`Self::next_appended`], for
     /// `Readers::deliver`.
     pub(crate) fn push(&mut self, batch: Batch, is_new: bool, now: Instant) {
-        let key = sequence::key_of(&batch);
+        let key = author_of(&batch.author);
         self.note_runs(&batch, &[]);
         if !self.sequences.contains_key(&key) {
             let is_silent = |sequence: &Sequence| now > sequence.waits_since + limits::AUTHOR_SILENCE;
@@ -180,8 +180,7 @@ impl Order {
         }
     }
 
-    /// Whether a goodbye, a batch without messages that tells where a run has ended, has yet to be appended.
-    /// The goodbye comes from its author's list of ended runs.
+    /// Whether a goodbye has yet to be appended. The goodbye comes from its author's list of ended runs.
     pub(crate) fn is_goodbye_pending(&self, goodbye: &Batch) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
@@ -203,7 +202,7 @@ impl Order {
 
     /// Replaces the message of a held batch by `version`, if that is a later revision of the same message.
     pub(crate) fn replace(&mut self, version: &Batch) {
-        if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
+        if let Some(sequence) = self.sequences.get_mut(&author_of(&version.author)) {
             self.held_bytes -= sequence.held_bytes;
             sequence.replace(version);
             self.held_bytes += sequence.held_bytes;
@@ -231,7 +230,7 @@ impl Order {
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
         self.release(Trigger::Forced, now);
-        debug_assert_eq!(self.held_bytes, 0, "a forced release leaves no post held");
+        debug_assert_eq!(self.held_bytes, 0, "a forced release leaves no batch held");
     }
 
     /// Whether this node has compared its history with a neighbour since it was last alone.
@@ -373,7 +372,7 @@ impl Order {
     /// Estimates what the clock of a batch's author shows now, if any batch of that author has come by
     /// gossip.
     pub(crate) fn author_time(&self, batch: &Batch, now: Instant) -> Option<Timestamp> {
-        self.sequences.get(&sequence::key_of(batch))?.clock.read(now)
+        self.sequences.get(&author_of(&batch.author))?.clock.read(now)
     }
 
     /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.

@@ -259,7 +259,7 @@ impl Outbox {
         }
     }
 
-    /// Waits until everything is written. The file then has each message once, as warren 0.4 expects.
+    /// Waits until everything is written. The file then has no outdated version of a message.
     pub(super) async fn flush(&mut self) {
         self.file.flush().await;
         self.compact();

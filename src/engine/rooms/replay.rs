@@ -192,16 +192,6 @@ impl Replay {
         self.check(author, time, arrival)
     }
 
-    /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes
-    /// nothing, so the message's signature need not be checked before.
-    #[cfg(test)]
-    pub(crate) fn knows(&self, author: &PeerId, time: Timestamp) -> bool {
-        match self.authors.get(author) {
-            Some(window) => time <= window.floor || window.seen.binary_search(&time).is_ok(),
-            None => self.traces.latest(author).is_some_and(|latest| time <= latest),
-        }
-    }
-
     /// Whether a message of `author` at `time` was fresh, and is remembered.
     pub(crate) fn has(&self, author: &PeerId, time: Timestamp) -> bool {
         self.authors.get(author).is_some_and(|window| window.seen.binary_search(&time).is_ok())

@@ -6,11 +6,10 @@
 //! record       = qos u8, three lengths u16, subject, properties, bytes
 //! ```
 //! A single value is ordinary data under its own subject. Retained and large values are always single.
-//! Several values are encoded as records in the payload of the subject [`BATCH`]. A node that does not know
-//! series forwards, stores and shows both forms like any other data.
+//! Several values are encoded as records in the payload of the subject [`BATCH`].
 //!
 //! Messages from frontends other than MQTT form batches without a position. `Data::series` is then one byte:
-//! 0 for values, which version 0.2 also unpacks, and 1 for texts, whose records have no subject.
+//! 0 for values, and 1 for texts, whose records have no subject.
 
 use crate::base::model::{Content, Data, limits};
 
@@ -21,8 +20,8 @@ pub(crate) const BATCH: &str = "$batch";
 pub(crate) const HEADER_BYTES: usize = 9;
 
 /// A [`Data::series`] has no position if its first 8 bytes (`id` and `number`), read as one `u64`, are at
-/// least this. It then only carries the QoS and the properties of a single value. Nodes before 0.5 read those
-/// bytes as a position and drop repeated ones, so the lower 31 bits are chosen at random.
+/// least this. It then only carries the QoS and the properties of a single value. The lower 31 bits are
+/// random, since a reader that takes them for a position drops repeated ones.
 const UNNUMBERED: u64 = u64::MAX << 31;
 
 /// Bytes of a record before its subject: 1 of `qos`, and 2 of each of the three lengths.

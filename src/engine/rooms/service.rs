@@ -289,9 +289,9 @@ impl Rooms {
                     self.shared.compare_from_start(&room);
                 }
             }
-            MemberEvent::Goodbye { room, peer, was_reader } => {
+            MemberEvent::Goodbye { room, peer } => {
                 self.shared.log.hurry_commit();
-                self.confirmations.on_goodbye(&room, &peer, was_reader, &self.sending, &self.shared, cx)
+                self.confirmations.on_goodbye(&room, &peer);
             }
         }
     }

@@ -20,7 +20,7 @@ pub(super) struct Device {
     /// When a client with the same ID last published at another broker. If a packet arrives here after that,
     /// they are two different devices.
     pub(super) published_elsewhere_at: Option<Uptime>,
-    /// Whether the room has got a message with the device's mark, a property that carries `id`.
+    /// Whether the room has got a message with the device's mark, which carries `id`.
     pub(super) has_sent_mark: bool,
     /// The device's latest message on the topic of its will.
     pub(super) state: Option<Arc<Publication>>,

@@ -1,6 +1,6 @@
 //! Encodes the mark by which brokers recognise a device that moves between them (see `broker/wills.rs`).
 //!
-//! The mark is the first property of a message in the room. It is a user property, since older brokers drop a
+//! The mark is the first property of a message in the room. It is a user property, since brokers drop a
 //! message with an unknown property. Its name is `warren`, and its value is a [`MarkKind`] and 16 hexadecimal
 //! digits. Clients neither receive a mark nor can set one.
 

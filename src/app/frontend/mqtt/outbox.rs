@@ -16,11 +16,7 @@ use std::sync::Arc;
 use super::{Uptime, publication::Publication, session::SeriesPosition};
 use crate::{
     app::frontend::limits,
-    base::model::{
-        Data,
-        large::reference_in,
-        limits::{SUBJECT_BYTES, TEXT_BYTES},
-    },
+    base::model::{Data, large::reference_in, limits::TEXT_BYTES},
     engine::{
         api::LargePayload,
         rooms::series::{HEADER_BYTES, Position, Value},
@@ -111,8 +107,6 @@ impl Outbox {
             value.write(&mut batch.records);
             batch.count += 1;
             self.bytes += value.size();
-            // Version 0.2 skips the rest of an envelope after a response topic that is longer than a subject.
-            batch.is_open &= value.properties.len() <= SUBJECT_BYTES;
         }
     }
 

@@ -85,8 +85,8 @@ pub(super) enum Version {
     /// The room has the message. The fields are its rank there, and the last four bytes of its author's peer
     /// ID.
     Stored(u64, u32),
-    /// The message waits to be sent to the room, in the envelope (a signed message) with this number. It wins
-    /// over all that this node has received.
+    /// The message waits to be sent to the room, in the envelope with this number. It wins over all that this
+    /// node has received.
     Pending(u32),
 }
 

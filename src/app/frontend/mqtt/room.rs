@@ -159,7 +159,7 @@ impl RoomLink {
                 if envelope.is_earlier {
                     self.resend_recovered_at = broker.now.after(RECOVERY_QUIET_TIME);
                 }
-                // Version 0.2 does not number its messages, which shows as a `run` of 0. Their order is not
+                // A history may have messages without a number, whose `run` is 0. Their order is not
                 // promised, so none of them counts as late.
                 let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
                 broker.with_envelope(envelope, |broker| {

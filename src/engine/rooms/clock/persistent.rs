@@ -225,7 +225,7 @@ impl PersistentClock {
             .then_some("differs from those of its peers by more than a day")
     }
 
-    /// Like [`Self::on_neighbour`], but takes the lead in the envelope's header into account.
+    /// Records a timestamp that a neighbour at `ip` has just issued and sent, with its envelope's header.
     pub(crate) fn on_envelope(&mut self, peer: PeerId, ip: IpAddr, at: (Timestamp, &Header)) {
         let (wall, now) = self.clocks();
         self.clock.on_envelope(peer, ip, at, wall, now);

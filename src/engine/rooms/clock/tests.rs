@@ -68,13 +68,8 @@ impl Machine {
     /// A message of one of the neighbours, from itself.
     fn on_neighbour(&mut self, which: usize, ms: u64) {
         let ip = Ipv4Addr::new(198, 18, which as u8, 1).into();
-        self.clock.on_neighbour(
-            self.neighbours[which],
-            ip,
-            Timestamp::from_ms(ms),
-            at(self.wall),
-            self.now(),
-        );
+        let sent = (Timestamp::from_ms(ms), &Header::default());
+        self.clock.on_envelope(self.neighbours[which], ip, sent, at(self.wall), self.now());
         self.on_forwarded(ms);
     }
 
@@ -395,13 +390,8 @@ fn peers_in_one_network_count_as_one_and_silent_ones_do_not() {
     let mut machine = Machine::boot(NOON, None);
     for host in 1..50 {
         let ip = Ipv4Addr::new(198, 18, 0, host).into();
-        machine.clock.on_neighbour(
-            PeerId::random(),
-            ip,
-            Timestamp::from_ms(NOON + YEAR),
-            at(machine.wall),
-            machine.now(),
-        );
+        let sent = (Timestamp::from_ms(NOON + YEAR), &Header::default());
+        machine.clock.on_envelope(PeerId::random(), ip, sent, at(machine.wall), machine.now());
     }
     machine.on_neighbour(1, NOON + YEAR);
     assert_eq!(machine.time(), NOON);
@@ -419,7 +409,8 @@ fn a_reply_is_later_than_what_it_answers_but_nobody_drags_it_far() {
     machine.on_forwarded(NOON + 2 * MINUTE);
     machine.on_neighbour(0, NOON + 6 * HOUR);
     assert_eq!(machine.send().ms(), NOON + MINUTE);
-    // After a power cut, peers of version 0.1 are hours ahead together, and take messages from before for old.
+    // After a power cut, peers that state no lead are hours ahead together, and take messages from before for
+    // old.
     machine.on_neighbour(1, NOON + 6 * HOUR);
     assert_eq!((machine.send().ms(), machine.time()), (NOON + 6 * HOUR, NOON));
 }

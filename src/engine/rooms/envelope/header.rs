@@ -40,8 +40,8 @@ pub(crate) struct Header {
     pub(crate) version: Version,
     /// Links to other messages, as `links.rs` encodes them.
     pub(crate) links: Vec<u8>,
-    /// When each message was first published, as varints, if the messages were passed between a leaf (a
-    /// device that is no member of the room) and its hub (the member that publishes for it).
+    /// When each message was first published, as varints, if the messages were passed between a leaf and its
+    /// hub.
     pub(crate) taken: Vec<u8>,
     /// The author's version of warren. Only announcements in private rooms have this field and the next.
     pub(crate) release: String,

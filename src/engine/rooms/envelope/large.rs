@@ -3,12 +3,9 @@
 //! A large payload does not fit into a message, so the message has only a
 //! [reference](crate::base::model::large) by which members fetch it. The rest of the node expects that
 //! reference in the payload. On the wire, it is in the envelope's field `large`, and the payload is empty.
-//!
-//! An older node, which does not know large payloads, sees only the empty payload:
-//!
-//! - If the value is retained, that node deletes the subject's earlier value.
-//! - Any other value travels with its subject in `text`, and `$batch` in `subject`. That node then stores it
-//!   and counts it in its series, but does not mistake it for an empty value of the subject.
+//! Unless the message is retained, its subject is in `text`, and `subject` is `$batch`. So a build without
+//! large payloads stores and counts the message, but does not mistake it for an empty value of the subject.
+//! For a retained message, such a build deletes the subject's earlier value.
 
 use super::{Content, KIND_DATA};
 use crate::base::features;
@@ -26,7 +23,7 @@ impl Content {
         self
     }
 
-    /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as warren 0.2 ignores all references.
+    /// Reverses [`Self::pack_large`]. A malformed reference is ignored.
     pub(super) fn unpack_large(mut self) -> Self {
         if features::HAS_LARGE
             && self.kind == KIND_DATA

@@ -16,7 +16,7 @@
 //! }
 //! ```
 //! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the message
-//! invalid, because older nodes, which do not know the field, forward such a message.
+//! invalid, because members forward a message without checking its links.
 
 use super::{Body, Envelope, Header, KIND_DATA, Unverified};
 use crate::{

@@ -1,7 +1,5 @@
 //! Marks: envelopes that matter only for a few seconds, such as typing indicators. Unlike the author's
 //! lasting messages, they have no sequence number, and no member stores them.
-//!
-//! Versions 0.1 and 0.2 do not know these kinds, so they forward marks and show nothing.
 
 use libp2p::{
     Multiaddr, PeerId,

@@ -2,8 +2,7 @@
 //!
 //! A node that loses a neighbour (in a large room: a neighbour in its gossip mesh) *suspects* that member,
 //! and sends the room a question about it. The member is removed unless it answers with an announcement. So a
-//! quiet room has no traffic for this, and a question about a live member achieves nothing. Members with
-//! warren 0.1 and 0.2 do not answer, so only their own neighbours suspect them, and only in a small room.
+//! quiet room has no traffic for this, and a question about a live member achieves nothing.
 //!
 //! A member with a [pulse](crate::engine::pulse), which means that it sends heartbeats, has less time to
 //! answer, and can be suspected even while it is connected.
@@ -124,9 +123,8 @@ impl Members {
         Timestamp::from_bits(time.bits().wrapping_sub(self.by_peer.get(peer).map_or(0, |member| member.skew)))
     }
 
-    /// Handles a member's announcement, which clears any suspicion of it. `time` is `None` for a member whose
-    /// version does not answer questions.
-    pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
+    /// Handles a member's announcement, which clears any suspicion of it.
+    pub(crate) fn announced(&mut self, peer: &PeerId, time: Timestamp, pulse: Option<OfflineAfter>) {
         let Some(member) = self.by_peer.get_mut(peer) else { return };
         let suspicions = &mut self.suspicions;
         suspicions.failed.retain(|(failed, _)| failed != peer);
@@ -157,7 +155,7 @@ impl Members {
                 suspicion.deadline = suspicion.deadline.max(deadline);
             }
         }
-        member.last_announcement = time.unwrap_or_default();
+        member.last_announcement = time;
         member.pulse = pulse;
     }
 
@@ -267,10 +265,10 @@ impl Members {
     /// ignored.
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
         let (asker, asked_at) = question.unzip();
-        // A neighbour's announcement may never have reached this node, although the asker has received it.
-        // So a member of a newer version that has not announced itself is assumed to have the room's pulse.
+        // A neighbour's announcement may never have reached this node, although the asker has received it. So
+        // a member that has not announced itself is assumed to have the room's pulse.
         let Some(member) = self.by_peer.get_mut(peer) else { return };
-        if !member.answers_questions() && !member.is_older_version {
+        if !member.answers_questions() {
             member.pulse = self.suspicions.patience;
         }
         let has_announced_since = asked_at.is_some_and(|asked_at| member.last_announcement >= asked_at);

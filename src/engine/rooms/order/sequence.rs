@@ -53,9 +53,6 @@ pub(super) struct Sequence {
     pub(super) clock: AuthorClock,
     /// The messages of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
-    /// Whether the sequence is a series: it counts the envelopes of an MQTT server with version 0.2, instead
-    /// of messages.
-    is_series: bool,
     /// The place of the next message to append. `None` if no batch has been appended.
     next: Option<SequenceNumber>,
     /// The timestamp of the latest appended batch.
@@ -81,10 +78,6 @@ pub(super) struct Sequence {
 /// A batch that waits to be appended.
 pub(super) struct Held {
     pub(super) batch: Batch,
-    /// The batch's place, or the position of its envelope if the sequence counts envelopes.
-    place: SequenceNumber,
-    /// How many numbers the batch uses.
-    count: u32,
     /// When the batch arrived. For a batch that was fetched during a round, it is the beginning of that
     /// round.
     arrived: Instant,
@@ -122,26 +115,8 @@ pub(super) struct SharedState<'a> {
     pub(super) is_crowded: bool,
 }
 
-/// Returns the key of the sequence that a batch belongs to. An author's MQTT series from version 0.2 is a
-/// separate sequence, marked by the lowest bit.
-pub(super) fn key_of(batch: &Batch) -> Author {
-    author_of(&batch.author) | Author::from(series_of(batch).is_some())
-}
-
-/// Returns the place of an envelope from an MQTT server with version 0.2, or `None` for any other batch. That
-/// version numbers only the envelopes of its MQTT server.
-fn series_of(batch: &Batch) -> Option<SequenceNumber> {
-    let content = &batch.message.as_ref()?.content;
-    if batch.place.run != 0 || !content.is_of_series() {
-        return None;
-    }
-    let position = content.data()?.position()?;
-    Some(SequenceNumber { run: u64::from(position.series) + 1, number: position.number })
-}
-
 impl SharedState<'_> {
-    /// Assigns a released batch its offset, which is its position in the room's log, and queues it for the
-    /// log.
+    /// Assigns a released batch its offset, and queues it for the log.
     pub(super) fn append(&mut self, appended: Appended) {
         self.ready.push_back(self.ledger.assign_offset(appended));
     }
@@ -157,18 +132,19 @@ impl Held {
     /// the message that it announces. A cut batch sorts after all messages of its run: it reports that the
     /// author has crashed, and does not know whether the run had more messages.
     fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
-        let Held { batch, place, count, .. } = self;
+        let batch = &self.batch;
+        let place = batch.place;
         // A run's ID is a timestamp, so a batch without a number sorts among the runs by its own timestamp.
         let run = if place.run == 0 { batch.time.bits() } else { place.run };
         let run_rank = ledger.run_order.rank((author_of(&batch.author), run));
         let number = if batch.is_cut { u32::MAX } else { place.number };
-        let has_messages = *count > 0;
+        let has_messages = batch.messages > 0;
         (run_rank, number, has_messages)
     }
 
     /// Returns the number of messages missing directly before the batch.
     fn missing(&self) -> u32 {
-        self.place.number.saturating_sub(self.expected.unwrap_or(0))
+        self.batch.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
 
     fn bytes(&self) -> usize {
@@ -183,7 +159,6 @@ impl Sequence {
             last_live_batch: None,
             clock: AuthorClock::default(),
             arrived: Spans::default(),
-            is_series: false,
             next: None,
             latest_time: Timestamp::default(),
             gap_end: 0,
@@ -196,9 +171,9 @@ impl Sequence {
         }
     }
 
-    /// Returns the key of this sequence, as `key_of` gives it for the sequence's batches.
-    pub(super) fn key(&self) -> Author {
-        author_of(&self.author) | Author::from(self.is_series)
+    /// Returns the author's short ID.
+    fn key(&self) -> Author {
+        author_of(&self.author)
     }
 
     /// Holds a batch until [`Self::release`]. A batch whose successors are appended already is not held. It
@@ -218,11 +193,8 @@ impl Sequence {
             }
             self.arrived.insert(Span { first: batch.place, messages: batch.messages });
         }
-        let series = series_of(&batch);
-        self.is_series = series.is_some();
-        let (place, count) = series.map_or((batch.place, batch.messages), |place| (place, 1));
-        let expected = self.expected(place, shared.ledger);
-        if self.is_late(&batch, place, expected) {
+        let expected = self.expected(batch.place, shared.ledger);
+        if self.is_late(&batch, expected) {
             // A late batch is marked as old in two cases: readers were already notified that it would not
             // come, or they would mistake it for the latest value of its subject.
             let data = batch.message.as_ref().and_then(|message| message.content.data());
@@ -231,12 +203,10 @@ impl Sequence {
             if was_given_up || would_seem_latest {
                 batch.origin = Origin::Earlier;
             }
-            return (count > 0).then(|| Appended { is_late: true, ..batch.into() });
+            return (batch.messages > 0).then(|| Appended { is_late: true, ..batch.into() });
         }
         let held = Held {
             batch,
-            place,
-            count,
             arrived,
             held_since: shared.now,
             expected,
@@ -297,7 +267,7 @@ impl Sequence {
         let Some(held) = self.held.pop_front() else { return false };
         self.held_bytes -= held.bytes();
         if self.held.is_empty() {
-            debug_assert_eq!(self.held_bytes, 0, "only held posts are counted");
+            debug_assert_eq!(self.held_bytes, 0, "only held batches are counted");
             self.waits_since = shared.now;
             self.held.shrink_to(1);
         }
@@ -367,12 +337,12 @@ impl Sequence {
         // An announcement can wait for the comparison with a new neighbour, which comes anyway.
         let is_urgent = is_gap
             || is_settled
-            || self.held.iter().any(|held| held.count > 0)
+            || self.held.iter().any(|held| held.batch.messages > 0)
             || now >= self.waits_since + limits::ORDER_PATIENCE;
         let from = match self.next {
             // A message that waited for a slow peer is older than an announcement that overtook it.
             Some(_) => self.latest_time.min(first.batch.time).back(PUBLISH_PATIENCE),
-            None if is_settled => Timestamp::before_run(first.place.run),
+            None if is_settled => Timestamp::before_run(first.batch.place.run),
             None => Timestamp::default(),
         };
         is_urgent.then_some((from, is_gap))
@@ -387,7 +357,7 @@ impl Sequence {
     pub(super) fn has_fetched(&self, until: Timestamp) -> bool {
         self.held
             .iter()
-            .find(|held| held.count > 0)
+            .find(|held| held.batch.messages > 0)
             .is_some_and(|held| !held.batch.is_live() && held.batch.time <= until)
     }
 
@@ -404,7 +374,7 @@ impl Sequence {
     /// Whether the author's `run` came before its run `other`.
     fn precedes(&self, run: u64, other: u64, ledger: &Ledger) -> bool {
         let rank = |run| ledger.run_order.rank((self.key(), run));
-        !self.is_series && run != 0 && run != other && rank(run) < rank(other)
+        run != 0 && run != other && rank(run) < rank(other)
     }
 
     /// Returns the next number to append in the run of `place`, or `None` if none of that run was appended.
@@ -417,12 +387,13 @@ impl Sequence {
 
     /// Recomputes the fields of [`Held`] that are valid only for the first held batch.
     fn update_first_held(&mut self, SharedState { ledger, listening, .. }: &SharedState<'_>) {
-        let Some(Held { batch, place, arrived, .. }) = self.held.front() else { return };
+        let Some(Held { batch, arrived, .. }) = self.held.front() else { return };
+        let place = batch.place;
         let first = MessageInfo::first_of(batch);
-        let expected = self.expected(*place, ledger);
+        let expected = self.expected(place, ledger);
         // The ledger also counts the held batches, so it is consulted only for runs other than the current
         // one.
-        let is_current_run = self.next.is_some_and(|next| next.shares_run(*place));
+        let is_current_run = self.next.is_some_and(|next| next.shares_run(place));
         let run = if is_current_run { None } else { ledger.get((self.key(), place.run)) };
         // An announcement or a goodbye may be the first evidence of messages that their author wrote while it
         // was cut off.
@@ -485,19 +456,18 @@ impl Sequence {
     }
 
     /// Whether later batches than this one have been appended. Timestamps decide where numbers cannot.
-    fn is_late(&self, batch: &Batch, place: SequenceNumber, expected: Option<u32>) -> bool {
+    fn is_late(&self, batch: &Batch, expected: Option<u32>) -> bool {
         match (expected, self.next) {
-            (Some(expected), _) => place.number < expected && !batch.is_cut,
-            (None, Some(next)) if place.run == 0 || next.run == 0 || self.is_series => {
-                batch.time < self.latest_time
-            }
+            (Some(expected), _) => batch.place.number < expected && !batch.is_cut,
+            (None, Some(next)) if batch.place.run == 0 || next.run == 0 => batch.time < self.latest_time,
             (None, _) => false,
         }
     }
 
     /// Whether a batch belongs to a run before the current one. If the order of the two runs is forgotten, a
     /// live message counts as belonging to the later run.
-    fn is_from_earlier_run(&self, Held { batch, place, .. }: &Held, ledger: &Ledger) -> bool {
+    fn is_from_earlier_run(&self, batch: &Batch, ledger: &Ledger) -> bool {
+        let place = batch.place;
         let Some(next) = self.next else { return false };
         let is_order_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
         let is_live_message = batch.is_live() && batch.messages > 0;
@@ -523,7 +493,7 @@ impl Sequence {
             return false;
         }
         // Within a run that has begun or is over, the number alone decides.
-        if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) {
+        if first.expected.is_some() || self.is_from_earlier_run(&first.batch, shared.ledger) {
             return is_next;
         }
         // Any other batch may have predecessors that no number shows, so it waits for the comparison with a
@@ -531,7 +501,7 @@ impl Sequence {
         if !is_settled {
             return false;
         }
-        if first.place.run == 0 {
+        if first.batch.place.run == 0 {
             return true;
         }
         match self.next {
@@ -546,9 +516,10 @@ impl Sequence {
     /// Moves the sequence past a released batch. Returns `None` if the author has used the batch's numbers
     /// twice.
     fn advance(&mut self, held: Held, shared: &SharedState<'_>) -> Option<Appended> {
-        let is_late = self.is_from_earlier_run(&held, shared.ledger);
+        let is_late = self.is_from_earlier_run(&held.batch, shared.ledger);
         let gap = if held.is_heard { held.missing() } else { 0 };
-        let Held { mut batch, mut place, count, expected, is_heard, unseen_until, .. } = held;
+        let Held { mut batch, expected, is_heard, unseen_until, .. } = held;
+        let mut place = batch.place;
         if let Some(expected) = expected
             && place.number < expected
         {
@@ -570,7 +541,7 @@ impl Sequence {
             if gap > 0 {
                 self.gap_end = place.number;
             }
-            self.next = Some(if place.run == 0 { place } else { place.after(count) });
+            self.next = Some(if place.run == 0 { place } else { place.after(batch.messages) });
             self.was_live |= !batch.is_earlier();
             self.is_heard = is_heard || batch.written.at >= shared.listening.start;
             self.latest_time = batch.time;

@@ -1,6 +1,5 @@
-//! Decides when a held batch (a validated envelope) stops waiting for the messages before it. `Order`
-//! describes what has happened as a `Trigger`, and applies it to a `Sequence`, which holds the batches of one
-//! author.
+//! Decides when a held batch stops waiting for the messages before it. `Order` describes what has happened as
+//! a `Trigger`, and applies it to a `Sequence`, which holds the batches of one author.
 //!
 //! No other code gives up a hole. A hole that a reader would miss is a gap, and is awaited much longer.
 

@@ -86,7 +86,7 @@ fn a_flood_of_new_authors_does_not_make_a_message_fresh_again() {
         assert_eq!(at_noon(&mut replay, PeerId::random(), NOON, false), Freshness::Fresh);
         assert!(replay.authors.len() <= limits::AUTHORS);
     }
-    assert!(!replay.authors.contains_key(&ada) && replay.knows(&ada, t(NOON)));
+    assert!(!replay.authors.contains_key(&ada) && replay.traces.latest(&ada) == Some(t(NOON)));
     assert_eq!(at_noon(&mut replay, ada, NOON, false), Freshness::Stale);
     assert_eq!(at_noon(&mut replay, ada, NOON + 1, false), Freshness::Fresh);
     assert_eq!(at_noon(&mut replay, ada, NOON, false), Freshness::Stale, "its trace has become the floor");

@@ -124,9 +124,8 @@ impl Clocks {
         }
     }
 
-    /// Dates a message whose age a neighbour (a connected member) has reported when it passed the message on
-    /// from its history. `dating` is that report, which may have travelled for up to `travel_ms`
-    /// milliseconds.
+    /// Dates a message whose age a neighbour has reported when it passed the message on from its history.
+    /// `dating` is that report, which may have travelled for up to `travel_ms` milliseconds.
     pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
         let at_by_shown_time = self.steady_at(shown_ms);
         if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {

@@ -139,8 +139,8 @@ impl Confirmations {
         self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
     }
 
-    /// Updates a lagging neighbour after an exchange. A node with warren 0.2 reports no progress, so it
-    /// counts as caught up when an exchange ends before this node has reached its send limit.
+    /// Updates a lagging neighbour after an exchange. The member page reports no progress, so it counts as
+    /// caught up when an exchange ends before this node has reached its send limit.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
         let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
@@ -152,7 +152,7 @@ impl Confirmations {
             lagging.passed_messages = passed_messages;
             lagging.last_progress_at = shared.clocks.now();
         }
-        // Only a neighbour with 0.2 sends no terms, which say how much history it can keep.
+        // Only the member page sends no terms.
         let reports_progress = ended.window.terms.is_some();
         let is_done =
             if reports_progress { passed_messages >= lacking_end } else { !ended.has_reached_send_limit };
@@ -160,6 +160,10 @@ impl Confirmations {
         if is_done && ended.result.is_ok() && is_own_exchange {
             lagging.state = State::Passed { gap_end: progress.gap_end };
         }
+    }
+
+    pub(super) fn on_goodbye(&mut self, room: &Room, peer: &PeerId) {
+        self.take_lagging(room, peer);
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
@@ -173,7 +177,6 @@ impl Confirmations {
         let now = shared.clocks.now();
         for lagging in &mut self.lagging {
             let room = &lagging.room;
-            // A sweep is a series of exchanges, here over the time since the first dropped message.
             let sweep = Sweep::since(lagging.dropped_since);
             let peer = lagging.peer;
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {

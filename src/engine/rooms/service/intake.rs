@@ -141,7 +141,6 @@ impl Intake {
             Freshness::Fresh => {
                 let author = envelope.author;
                 match envelope.body {
-                    // A mark is never stored. It says that its author is typing, or asks for missing members.
                     Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
                         shared.membership.on_mark(
                             &envelope,
@@ -400,7 +399,7 @@ fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
         OpenError::Oversized(_) => (&mut stats.oversized, Validation::Invalid),
         OpenError::Malformed(_) => (&mut stats.malformed, Validation::Invalid),
         OpenError::Forged => (&mut stats.forged, Validation::Invalid),
-        // Version 0.1 forwards messages with weak keys, so the peer is not to blame.
+        // RFC 8032 allows weak keys, so another implementation may forward the message in good faith.
         OpenError::WeakKey => (&mut stats.forged, Validation::Unknown),
         OpenError::Version(_) | OpenError::Unreadable => (&mut stats.unknown, Validation::Unknown),
     };

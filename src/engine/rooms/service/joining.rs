@@ -249,9 +249,8 @@ impl Rooms {
         secret: &Secret,
         cx: &mut Context<'_>,
     ) -> Result<Room, Refusal> {
-        // Such an invitation enrols a leaf, a device that reaches the room only through one member. In a
-        // build with leaves, the node handles that invitation itself and does not call this method. So the
-        // refusal names the missing feature.
+        // Such an invitation enrols a leaf. In a build with leaves, the node handles that invitation itself
+        // and does not call this method. So the refusal names the missing feature.
         if secret.is_leaf {
             return Err(Refusal::NotBuilt(features::LEAVES.noun));
         }

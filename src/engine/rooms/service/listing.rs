@@ -211,8 +211,8 @@ impl Listing {
         if is_past_limit || self.messages.len() >= self.max_messages {
             return false;
         }
-        // Large payloads do not count unless the client has asked for attachments. A program written for 0.2
-        // does not see them, and would mistake a page of them for the end of the history.
+        // Large payloads do not count unless the client has asked for attachments. Another client does not
+        // see them, and would mistake a page of them for the end of the history.
         let is_counted = self.has_attachments || !message.content.data().is_some_and(Data::is_large);
         if is_counted || self.messages.len() < self.limit {
             self.oldest_ms = message.time_ms;

@@ -93,9 +93,8 @@ pub(super) enum MemberEvent {
     NewKey(Room),
     /// The owners' notice, which lists members and keys, may have changed and unlocked unreadable messages.
     NewNotice(Room),
-    /// A member has said goodbye. `was_reader` is set if the member was a neighbour and has written no
-    /// message.
-    Goodbye { room: Room, peer: PeerId, was_reader: bool },
+    /// A member has said goodbye.
+    Goodbye { room: Room, peer: PeerId },
 }
 
 impl Membership {

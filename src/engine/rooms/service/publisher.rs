@@ -395,11 +395,7 @@ impl Publisher {
         // Values share an envelope in any room, and chat only in the rooms that are configured for that.
         let may_share_envelope =
             || !first.is_chat() || (!self.is_plain() && self.text_batching_rooms.contains(target.room));
-        // A reader with warren 0.2 loses messages that arrive faster than it takes them. While such a member
-        // is there, each message gets its own envelope. Checking a signature for each message then slows that
-        // member's node down enough for its reader.
-        let has_old_member = || target.state.members().has_older_version(target.now);
-        let is_batched = messages.len() > 1 && !is_linked && may_share_envelope() && !has_old_member();
+        let is_batched = messages.len() > 1 && !is_linked && may_share_envelope();
         if is_batched
             && let Some((content, count)) =
                 Content::batch_of(&mut messages.iter().map(|message| &message.0), limits::BATCH_MESSAGES)

@@ -93,8 +93,8 @@ pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Sha
 }
 
 /// Validates and applies a version of a message. Returns `None` if the version is ignored. An invalid version
-/// is no error, because older nodes pass it on unchecked. Without a `supplier` that vouches for the version,
-/// a borrowed key does not open it.
+/// is no error, because members pass a correction on whatever it carries. Without a `supplier` that vouches
+/// for the version, a borrowed key does not open it.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],

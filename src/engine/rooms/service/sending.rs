@@ -602,8 +602,8 @@ fn handle_unsent(
     cx: &Context<'_>,
 ) -> Result<Option<Outgoing>, Refusal> {
     let room = &batch.room;
-    // Queued messages and the messages of a series (the numbered messages of an MQTT server) need no peer
-    // now: peers fetch them from the history, and put them in order.
+    // Queued messages and the messages of a series need no peer now: peers fetch them from the history, and
+    // put them in order.
     let wants_queue = may_queue(room, &outgoing, batch.is_queued, &error, shared, cx);
     if !wants_queue && may_wait(&error, batch.is_impatient) && has_time_left {
         batch.outgoing = Some(outgoing);

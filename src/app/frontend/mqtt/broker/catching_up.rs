@@ -37,8 +37,7 @@ pub(in crate::app::frontend::mqtt) enum HistoryKind {
     #[default]
     Off,
     Memory,
-    /// On a disk. Without a journal (the file in which sessions survive a crash), a restart keeps only
-    /// `stored_bytes` of all queues.
+    /// On a disk. Without a journal, a restart keeps only `stored_bytes` of all queues.
     Disk {
         stored_bytes: usize,
     },
@@ -253,8 +252,7 @@ impl Broker {
                 if publication.topic.starts_with(SYSTEM) {
                     continue;
                 }
-                // A measurement of a leaf (a small device that reaches the room through one member) is never
-                // stale.
+                // A measurement of a leaf is never stale.
                 let is_leaf_measurement = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
                 let is_stale = value.qos == 0
                     && !data.is_retained

@@ -6,10 +6,9 @@
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```
-//! The first session is a placeholder without a name, which warren 0.3 treats as a free entry in its table of
-//! sessions. Its expiry and will delay fields hold the `seconds` and the `boot` of a [`BootTime`]: when the
-//! record was written, from which `restore` computes its age. After a reboot, queued messages age by the
-//! seconds since 1970.
+//! The first session is a placeholder without a name. Its expiry and will delay fields hold the `seconds` and
+//! the `boot` of a [`BootTime`]: when the record was written, from which `restore` computes its age. After a
+//! reboot, queued messages age by the seconds since 1970.
 //!
 //! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
 //! of `session/deferred.rs`.

@@ -11,7 +11,7 @@
 //!            subscription identifiers, QoS, retain flag, index among the commit's messages, and if that is new: message
 //! ```
 //! Fields are encoded as in `record.rs`. If the session has deferred messages, a head without a name comes
-//! first, and has the record of `deferred.rs` in its user field. Versions before 0.6 read only the last head.
+//! first, and has the record of `deferred.rs` in its user field.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

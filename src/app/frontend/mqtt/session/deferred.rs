@@ -81,7 +81,7 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     /// Retained messages that were queued ahead of the spans. The spans may have older messages on the same
     /// topics, so these are sent again after the spans, if they are still the retained ones.
     overtaking: Vec<Arc<Publication>>,
-    /// Whether the record differs from the one in the journal, the file in which sessions survive a crash.
+    /// Whether the record differs from the one in the journal.
     is_changed: bool,
 }
 

@@ -461,7 +461,7 @@ fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
 fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64) {
     let Ledger { leaf_links, undelivered, .. } = ledger;
     let batch = &appended.batch;
-    // Version 0.2 does not number its messages, so their order is not promised.
+    // The order of messages without a number is not promised.
     let is_numbered = batch.place.run != 0;
     if appended.is_late && is_numbered {
         let end = offset + u64::from(batch.messages);

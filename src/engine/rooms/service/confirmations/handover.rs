@@ -2,9 +2,9 @@
 //! after it has left, so its client waits until a receiver has them: a member that stays or reads. That wait
 //! is a handover.
 //!
-//! A receiver acknowledges messages as they arrive (`crates/gossip/src/router/senders.rs`). Older versions,
-//! browsers and keepers do not, so the sender compares histories with them, in an exchange. A comparison also
-//! resends the messages that were lost with a connection.
+//! A receiver acknowledges messages as they arrive (`crates/gossip/src/router/senders.rs`). The member page
+//! and keepers do not, so the sender compares histories with them, in an exchange. A comparison also resends
+//! the messages that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -19,7 +19,7 @@ use crate::{
         rooms::{
             history::{exchange::Ended, sweep::Sweep},
             limits,
-            service::{Context, sending::Sending, shared::Shared},
+            service::{Context, shared::Shared},
         },
     },
 };
@@ -36,7 +36,7 @@ pub(super) struct Handover {
     last_progress_at: Instant,
     /// When receivers were last asked to compare.
     last_asked_at: Option<Instant>,
-    /// Peers of an older version that have the messages, but may themselves be in the room only to send.
+    /// Peers that have the messages, but have not shown that they stay in the room.
     candidates: Vec<Candidate>,
 }
 
@@ -45,8 +45,6 @@ struct Candidate {
     peer: PeerId,
     /// When the peer counts as a receiver, if it is still in the room.
     counts_from: Instant,
-    /// Whether the peer is known to be a visitor. A visitor that writes is assumed to be there only to send.
-    is_visitor: bool,
 }
 
 impl Confirmations {
@@ -78,47 +76,18 @@ impl Confirmations {
                 Ok(()) if ended.wants_retained || is_keeper => {
                     state.record_acknowledged(handover.span, cx.mesh)
                 }
-                Ok(()) => {
-                    let is_visitor = true;
-                    handover.add_candidate(peer, is_visitor, shared.clocks.now());
-                }
+                // The member page sends no terms. Any other peer is a visitor that may be there only to send.
+                Ok(()) if ended.window.terms.is_none() => handover.add_candidate(peer, shared.clocks.now()),
+                Ok(()) => {}
                 // The peer has no history, or is too busy to compare. But it has read the request, which was
                 // sent after the messages.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
                     if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
-                    let is_visitor = false;
-                    handover.add_candidate(peer, is_visitor, shared.clocks.now());
+                    handover.add_candidate(peer, shared.clocks.now());
                 }
                 Err(_) => {}
             }
-        }
-    }
-
-    /// Handles a member's goodbye. `was_reader` is set if the member was a neighbour and has written no
-    /// message.
-    pub(crate) fn on_goodbye(
-        &mut self,
-        room: &Room,
-        peer: &PeerId,
-        was_reader: bool,
-        sending: &Sending,
-        shared: &Shared,
-        cx: &mut Context<'_>,
-    ) {
-        self.take_lagging(room, peer);
-        // A `warren sub --count` of an older version leaves before it can be asked.
-        if was_reader
-            && !cx.mesh.acknowledges(peer)
-            && !cx.mesh.has_own_unsent()
-            && let Some(state) = shared.membership.joined().get(room)
-        {
-            // Count all messages of this node's current run, from number 0, as acknowledged.
-            let next_number = sending.next_place(room);
-            state.record_acknowledged(
-                Span { first: next_number.before(next_number.number), messages: next_number.number },
-                cx.mesh,
-            );
         }
     }
 
@@ -165,10 +134,7 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     let Some(state) = shared.membership.joined().get(room) else { return false };
     let Some(topic) = state.topic() else { return false };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
-    handover.candidates.retain(|candidate| {
-        let only_sends = candidate.is_visitor && state.members().has_spoken(&candidate.peer);
-        receivers.contains(&candidate.peer) && !only_sends
-    });
+    handover.candidates.retain(|candidate| receivers.contains(&candidate.peer));
     if handover.candidates.iter().any(|candidate| candidate.counts_from <= now) {
         state.record_acknowledged(handover.span, cx.mesh);
     }
@@ -188,8 +154,7 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
             let sends_no_acknowledgements = !cx.mesh.acknowledges(peer);
             if sends_no_acknowledgements && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
-                let is_visitor = false;
-                handover.add_candidate(*peer, is_visitor, now);
+                handover.add_candidate(*peer, now);
             } else if sends_no_acknowledgements
                 || now >= handover.last_progress_at + limits::CONFIRM_RETRY_INTERVAL
             {
@@ -202,9 +167,9 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
             }
         }
     }
-    // An older receiver shows no progress while it reads what a slow link has buffered.
-    let has_older_receiver = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
-    let patience = if has_older_receiver { DELIVERY } else { limits::CONFIRM_PATIENCE };
+    // Without acknowledgements, no progress shows while a receiver reads what a slow link has buffered.
+    let has_silent_receiver = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
+    let patience = if has_silent_receiver { DELIVERY } else { limits::CONFIRM_PATIENCE };
     now < (handover.last_progress_at + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
 }
 
@@ -221,14 +186,9 @@ impl Handover {
         }
     }
 
-    fn add_candidate(&mut self, peer: PeerId, is_visitor: bool, now: Instant) {
-        match self.candidates.iter_mut().find(|candidate| candidate.peer == peer) {
-            Some(known) => known.is_visitor |= is_visitor,
-            None => self.candidates.push(Candidate {
-                peer,
-                counts_from: now + limits::CONFIRM_MIN_CONNECTED,
-                is_visitor,
-            }),
+    fn add_candidate(&mut self, peer: PeerId, now: Instant) {
+        if self.candidates.iter().all(|candidate| candidate.peer != peer) {
+            self.candidates.push(Candidate { peer, counts_from: now + limits::CONFIRM_MIN_CONNECTED });
         }
     }
 }

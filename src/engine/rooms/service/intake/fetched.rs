@@ -366,8 +366,8 @@ fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Sha
 }
 
 /// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
-/// Keepers and older nodes, which report no ages, send deleted messages along with their deletions. Returns
-/// `false` if no envelope was left to search.
+/// Keepers and the member page, which report no ages, send deleted messages along with their deletions.
+/// Returns `false` if no envelope was left to search.
 fn preview(fetched: &mut Fetched, shared: &Shared) -> bool {
     let Fetched { ended, previewed_count, datings, replacements, .. } = fetched;
     let without_age = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());

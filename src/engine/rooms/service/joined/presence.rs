@@ -13,12 +13,15 @@ use libp2p::PeerId;
 use crate::{
     base::model::{Nick, OfflineAfter, Timestamp},
     engine::rooms::{
-        envelope::{Body, Envelope, Header},
+        envelope::{Envelope, Header},
         limits,
         members::{Announcer, MemberChange, Members, Sign, answer_chance},
     },
     net::connections::limits::ROOM_LINKS,
 };
+
+/// Maximum number of outdated members of a room that the log names, since anybody can make up members.
+const OUTDATED_MEMBERS: usize = 16;
 
 /// The online members of one room, and the schedule of this node's announcements.
 pub(crate) struct Presence {
@@ -27,6 +30,8 @@ pub(crate) struct Presence {
     /// The neighbours that are in the room only to send. Peers that have left are removed when the next
     /// neighbour is added.
     senders: Vec<PeerId>,
+    /// The members that the log has named as outdated.
+    outdated: Vec<PeerId>,
     /// When this node last sent a typing mark.
     last_typing_mark: Option<Instant>,
     /// This node's `--offline-after`.
@@ -64,6 +69,7 @@ impl Presence {
             members: Members::default(),
             announcer: Announcer::new(now),
             senders: Vec::new(),
+            outdated: Vec::new(),
             last_typing_mark: None,
             offline_after,
         }
@@ -133,21 +139,25 @@ impl Presence {
         change
     }
 
-    /// Records what a header reveals of its author: whether it runs warren 0.1 or 0.2 and, in an
-    /// announcement, its clock and its pulse. Those two releases do not number their messages, and do not
-    /// answer a [`MissingMark`]. `time` is the current time by this node's clock.
-    pub(crate) fn on_header(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
+    /// Records the clock and the pulse of an announcement's author. `time` is the current time by this node's
+    /// clock.
+    pub(crate) fn on_announcement(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
         let author = &envelope.author;
-        let is_numbered = header.place.run != 0;
-        self.members.set_older_version(author, !is_numbered);
-        if matches!(envelope.body, Body::Here(..)) {
-            // Of the two nodes' values of `--offline-after`, the longer applies.
-            let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
-            let shown_time = header.shown_time(envelope.time);
-            self.members.compare_clock(author, shown_time, time);
-            let announced_at = self.members.to_own_clock(author, shown_time);
-            self.members.announced(author, is_numbered.then_some(announced_at), pulse);
+        // Of the two nodes' values of `--offline-after`, the longer applies.
+        let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
+        let shown_time = header.shown_time(envelope.time);
+        self.members.compare_clock(author, shown_time, time);
+        let announced_at = self.members.to_own_clock(author, shown_time);
+        self.members.announced(author, announced_at, pulse);
+    }
+
+    /// Records a member whose warren is too old. Returns whether the user has yet to be warned of it.
+    pub(crate) fn note_outdated(&mut self, peer: PeerId) -> bool {
+        let is_new = self.outdated.len() < OUTDATED_MEMBERS && !self.outdated.contains(&peer);
+        if is_new {
+            self.outdated.push(peer);
         }
+        is_new
     }
 
     /// Takes the member that the full table has dropped for the latest newcomer, with its nickname.
@@ -342,7 +352,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::base::model::cursor::SequenceNumber;
+    use crate::{base::model::cursor::SequenceNumber, engine::rooms::envelope::Body};
 
     const NOON_MS: u64 = 1_790_000_000_000;
 
@@ -365,7 +375,7 @@ mod tests {
         };
         let sign = Sign { nick: &envelope.nick, is_chat: false, from: Ipv4Addr::LOCALHOST.into() };
         presence.on_message(envelope.author, sign, now);
-        presence.on_header(&envelope, &SequenceNumber { run: time.bits(), number: 0 }.into(), time);
+        presence.on_announcement(&envelope, &SequenceNumber { run: time.bits(), number: 0 }.into(), time);
         envelope.author
     }
 

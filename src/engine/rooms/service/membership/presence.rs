@@ -14,7 +14,7 @@ use crate::{
     base::{
         features, logs,
         metrics::Validation,
-        model::{Nick, OfflineAfter, Room, cursor::SequenceNumber},
+        model::{Nick, OfflineAfter, Room},
     },
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
@@ -110,7 +110,6 @@ impl Membership {
                 self.outlet.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(self.outlet.event_bus(), &room, evicted);
             }
-            // A spare neighbour is a known member that connects while this node has enough other neighbours.
             let is_spare = neighbour == Neighbour::Spare;
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
             self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare });
@@ -181,7 +180,6 @@ impl Membership {
         cx: &mut Context<'_>,
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
-        // `Said` is a message of a user or program, `Here` an announcement, and `Gone` a goodbye.
         match body {
             // A message does not bring back a member that has just failed, since the member may be unable to
             // receive.
@@ -192,20 +190,14 @@ impl Membership {
             Body::Said(_) | Body::Here(..) => {
                 self.on_member_message(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.private_rooms.record_message(room, author, nick);
-                if let Some(presence) = self.presence_mut(room) {
-                    presence.on_header(envelope, header, clocks.time());
+                if !body.is_said() {
+                    self.on_announcement(envelope, header, clocks);
                 }
                 self.promote_to_neighbour(room, *author, clocks, cx);
             }
             Body::Gone => {
                 if let Some(state) = self.joined.get(room) {
-                    let was_reader =
-                        state.members().is_neighbour(author) && !state.members().has_spoken(author);
-                    self.events.push_back(MemberEvent::Goodbye {
-                        room: room.clone(),
-                        peer: *author,
-                        was_reader,
-                    });
+                    self.events.push_back(MemberEvent::Goodbye { room: room.clone(), peer: *author });
                     if let Some(topic) = state.topic() {
                         cx.mesh.on_goodbye(author, topic);
                     }
@@ -231,9 +223,20 @@ impl Membership {
                 self.note_board(room, author, clocks.now());
             }
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
+            self.note_broker(envelope, header.is_broker);
         }
-        self.note_broker(envelope, header.place, header.is_broker);
         true
+    }
+
+    /// Passes an announcement to the room's [`Presence`], and warns if its author's warren is too old.
+    fn on_announcement(&mut self, envelope: &Envelope, header: &Header, clocks: &Clocks) {
+        let Envelope { author, room, .. } = envelope;
+        let Some(presence) = self.presence_mut(room) else { return };
+        presence.on_announcement(envelope, header, clocks.time());
+        // A member that does not number its own messages cannot read batches either.
+        if header.place.run == 0 && presence.note_outdated(*author) {
+            logs::warn!("the warren of {author} in '{room}' is too old, and may miss messages; upgrade it");
+        }
     }
 
     /// Records a member's message, and notifies the frontends if the member is new or has a new nickname.
@@ -256,20 +259,12 @@ impl Membership {
         }
     }
 
-    /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with warren
-    /// 0.2 numbers no messages, so its run is 0. It does not announce itself as a broker, and is recognised
-    /// by sending a series, the numbered envelopes of an MQTT server.
-    fn note_broker(&mut self, envelope: &Envelope, place: SequenceNumber, is_announced: bool) {
-        let Envelope { author, room, nick, body, .. } = envelope;
+    /// Notifies the MQTT server whether the author of an announcement is a broker, too.
+    fn note_broker(&mut self, envelope: &Envelope, is_broker: bool) {
+        let Envelope { author, room, nick, .. } = envelope;
         if !self.is_broker(room) {
             return;
         }
-        let is_numbered = place.run != 0;
-        let is_broker = match body {
-            Body::Here(..) if is_numbered => is_announced,
-            Body::Said(content) if !is_numbered && content.is_of_series() => true,
-            _ => return,
-        };
         // A broker is shown by its nickname, since one person may have several brokers.
         let name = (is_broker && !self.moderation.is_muted(author))
             .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));

@@ -35,7 +35,6 @@ impl Sending {
         identify_room(&mut self.endings, room, &shared.membership, shared.clocks.steady());
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
-        // The ledger is the record of which messages of each run have arrived at this node.
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
         // If this node was recently restored from a backup, it reports that to the members by the ending of
         // a run without messages.

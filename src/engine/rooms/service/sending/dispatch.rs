@@ -367,8 +367,8 @@ impl Sending {
         let envelope = message.trust();
         let mut entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
-        // A neighbour reports each run (an author's sequence of numbered messages) only once, and the crash
-        // may have come just after that. So this node reads its neighbours' records of runs again.
+        // A neighbour reports each run only once, and the crash may have come just after that. So this node
+        // reads its neighbours' records of runs again.
         shared.log.with_ordering_stage(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         let said = shared.clocks.date_by_time(entry.shown_ms());
         if shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {

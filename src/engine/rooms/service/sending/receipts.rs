@@ -2,9 +2,9 @@
 //! then, can drop them. An exchange of histories serves as the receipt, and also brings the neighbour the
 //! messages that it lacks.
 //!
-//! A member that compares by numbers lists the messages that it has accepted. Keepers, members in a browser
-//! and older nodes compare by time instead. They count as having a message when an exchange that covers the
-//! message's time is complete.
+//! A member that compares by numbers lists the messages that it has accepted. Keepers and the member page
+//! compare by time instead. They count as having a message when an exchange that covers the message's time is
+//! complete.
 //!
 //! A message that has left this node is never signed again, since a member that is offline may have it. It
 //! waits for a neighbour that can accept it.

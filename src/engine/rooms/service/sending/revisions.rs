@@ -123,7 +123,9 @@ impl Sending {
                 "another client has just changed a message; try again".into()
             }
             _ if message.is_deleted() => "it is deleted already".into(),
-            _ if !read.may_have_versions() => "it was sent in a batch, or by warren 0.2".into(),
+            _ if !read.may_have_versions() => {
+                "it was sent in a batch, or by a release without editing".into()
+            }
             Some(_) if message.content.data().is_some() => "an attachment can only be deleted".into(),
             Some(text) if text.trim().is_empty() => return Err(Refusal::EmptyText),
             Some(text) if text.len() > limits::EDIT_BYTES => format!(

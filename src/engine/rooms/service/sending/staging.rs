@@ -111,7 +111,7 @@ impl Sending {
 
     /// Records in the ledger of a room that was just joined which run of this node a crash has last cut
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
-    /// and leaves have to be sent a gap (a report of lost messages).
+    /// and leaves have to be sent a gap.
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
         // `staging` is absent in a build without leaves.
         if self.staging.get().is_some()
