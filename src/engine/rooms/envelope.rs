@@ -83,7 +83,8 @@ use crate::{
     net::limits::ADDRESS_BYTES,
 };
 
-/// A decoded message. [`open`] returns only those with a valid signature.
+/// An envelope: the signed form in which one message or a batch of messages travels, decoded. [`open`]
+/// returns only envelopes with a valid signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The author's peer ID.
@@ -94,6 +95,8 @@ pub struct Envelope {
     pub nick: Nick,
     /// The time by the author's hybrid logical clock.
     pub time: Timestamp,
+    /// Message numbers, clock data and links.
+    pub(crate) header: Header,
     /// The contents.
     pub body: Body,
 }
@@ -131,8 +134,9 @@ impl Envelope {
 impl Entry {
     /// Creates the history entry for an envelope. `data` is the message as gossipsub carries it, and `id` is
     /// its SHA-256.
-    pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
+    pub(crate) fn of(envelope: &Envelope, id: MessageId, data: &[u8]) -> Self {
         let _entered = Account::History.enter();
+        let header = &envelope.header;
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
         entry.place = header.place;
         entry.lead = header.lead;
@@ -187,8 +191,8 @@ impl Body {
 
 impl Batch {
     /// Converts a validated envelope into a batch.
-    pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
-        let Envelope { author, room, nick, time, body } = envelope;
+    pub(crate) fn new(envelope: Envelope, id: MessageId, origin: Origin) -> Self {
+        let Envelope { author, room, nick, time, header, body } = envelope;
         let is_goodbye = matches!(body, Body::Gone);
         let nick = Some(nick);
         let mut batch =
@@ -213,6 +217,11 @@ impl Batch {
             }));
         }
         batch
+    }
+
+    /// Converts the envelope of a history entry into a batch, which is dated like the entry.
+    pub(crate) fn of_entry(envelope: Envelope, entry: &Entry, origin: Origin) -> Self {
+        Batch { written: entry.said, ..Batch::new(envelope, entry.id, origin) }
     }
 }
 
@@ -413,6 +422,8 @@ pub struct Unverified {
     key: PublicKey,
     room: Room,
     nick: Nick,
+    header: Header,
+    /// The fields that are not in `header`.
     content: Content,
     /// The bytes that the signature covers.
     signed: Vec<u8>,
@@ -433,7 +444,7 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     if sealed.encode_to_vec() != data {
         return Err(OpenError::Malformed("not the one valid encoding"));
     }
-    let content =
+    let mut content =
         Content::decode(&*sealed.content).map_err(|_| OpenError::Malformed("content is not a protobuf"))?;
     if content.version != VERSION {
         return Err(OpenError::Version(content.version));
@@ -452,7 +463,8 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     }
     let signed = signed_bytes(&sealed.content);
     let signature = sealed.signature;
-    Ok(Unverified { key, room, nick, content, signed, signature })
+    let header = Header::take_from(&mut content);
+    Ok(Unverified { key, room, nick, header, content, signed, signature })
 }
 
 /// Returns the timestamp that a message claims, or 0 if it is malformed. This is cheap, and verifies nothing.
@@ -470,6 +482,11 @@ impl Unverified {
     /// Returns the timestamp that the message claims.
     pub fn time(&self) -> Timestamp {
         Timestamp::from_bits(self.content.time)
+    }
+
+    /// Returns the header that the message claims.
+    pub(crate) fn header(&self) -> &Header {
+        &self.header
     }
 
     /// Checks that the message was written for `topic`, and replaces its room by `room`, which is this node's
@@ -505,7 +522,7 @@ impl Unverified {
     pub fn trust(self) -> Envelope {
         let author = self.author();
         let time = self.time();
-        let Unverified { room, nick, content, .. } = self;
+        let Unverified { room, nick, header, content, .. } = self;
         let content = content.unpack_large();
         let body = match content.kind {
             KIND_TEXT => Body::Said(Said::Text(content.text)),
@@ -529,7 +546,7 @@ impl Unverified {
             KIND_DIRECT => Body::Direct(content.text),
             kind => Body::Unknown(kind),
         };
-        Envelope { author, room, nick, time, body }
+        Envelope { author, room, nick, time, header, body }
     }
 }
 

@@ -56,14 +56,13 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 write_bytes(&mut data, 2, &[0; 64]);
                 let Ok(unverified) = envelope::read(&data) else { continue };
                 assert!(unverified.missing().len() <= limits::PRESENCE_ADDRESSES);
-                let (header, envelope) = (unverified.header(), unverified.trust());
-                check(&envelope, header.place, content.len());
-                assert!(header.replacements().concat().len() < content.len());
+                let envelope = unverified.trust();
+                check(&envelope, content.len());
+                assert!(envelope.header.replacements().concat().len() < content.len());
                 let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
-                let batch = Batch::new(envelope, &header, message_id(&data), origin);
-                assert!(
-                    super::endings::goodbyes(&batch, &header.endings).iter().all(|batch| batch.is_goodbye)
-                );
+                let endings = envelope.header.endings.clone();
+                let batch = Batch::new(envelope, message_id(&data), origin);
+                assert!(super::endings::goodbyes(&batch, &endings).iter().all(|batch| batch.is_goodbye));
                 order.replace(&batch);
                 order.push(batch, true, now);
                 is_taken = true;
@@ -82,7 +81,8 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
     is_taken
 }
 
-fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: SequenceNumber, size: usize) {
+fn check(Envelope { room, nick, time, header, body, .. }: &Envelope, size: usize) {
+    let place = header.place;
     if let Body::Said(content) = body {
         assert!((1..size).contains(&(content.messages() as usize)));
         if let Some(batch) = content.batch() {
@@ -108,9 +108,9 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let large =
         Large { size: 1 << 20, hash: [1; 32], media_type: "a/b".into(), name: "c.d".into(), key: None };
     let mut said = vec![Content::Data(Data::new(parsed(ATTACHMENT), large.to_bytes(), false))];
-    for line in [text, value] {
-        said.extend(Content::batch_of(&mut [&line, &line].into_iter(), 2).map(|(batch, _)| batch));
-        said.push(line);
+    for content in [text, value] {
+        said.extend(Content::batch_of(&mut [&content, &content].into_iter(), 2).map(|(batch, _)| batch));
+        said.push(content);
     }
     let here = Body::Here(vec![parsed("/ip4/192.0.2.1/tcp/1")], vec![1]);
     let time = |number: u32| Timestamp::from_ms(START_MS + 10 + u64::from(number));
@@ -139,24 +139,27 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 
 /// A reply, its edit and its deletion, each followed by the replacements that it carries.
 fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
-    let seal = |line: &Envelope, header: &Header| {
-        envelope::seal_with_header(&AUTHOR, &line.room, &line.nick, (line.time, header), &line.body)
+    let seal = |Envelope { room, nick, time, header, body, .. }: &Envelope| {
+        envelope::seal_with_header(&AUTHOR, room, nick, (*time, header), body)
     };
-    let first =
-        Envelope { author: peer(1), room: parsed("den"), nick: parsed("ada"), time, body: Body::text("hi") };
-    let line = MessageRef { id: [7; _], time_ms: time.ms() };
-    let (mut samples, mut draft) = (Vec::new(), Draft::Reply(line));
+    let mut first = Envelope {
+        author: peer(1),
+        room: parsed("den"),
+        nick: parsed("ada"),
+        time,
+        header: Header::default(),
+        body: Body::text("hi"),
+    };
+    let message = MessageRef { id: [7; _], time_ms: time.ms() };
+    let (mut samples, mut draft) = (Vec::new(), Draft::Reply(message));
     for (number, text) in (20..).zip([Some("ho".into()), None, None]) {
         let mut header = Header::from(SequenceNumber { run: time.bits(), number });
         header.links = draft.encode(time, &header, &seal).unwrap_or_default();
-        let (data, carried) = (seal(&first, &header).unwrap_or_default(), header.replacements());
+        first.header = header;
+        let data = seal(&first).unwrap_or_default();
+        let carried = first.header.replacements();
         let Ok(current) = envelope::read(carried.first().unwrap_or(&&data[..])) else { break };
-        draft = Draft::Correction(Box::new(Change {
-            message: line,
-            header: current.header(),
-            envelope: current.trust(),
-            text,
-        }));
+        draft = Draft::Correction(Box::new(Change { message, envelope: current.trust(), text }));
         samples.push(data);
         samples.extend(carried.into_iter().map(<[u8]>::to_vec));
     }

@@ -1,9 +1,8 @@
-//! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: message numbers, clock
-//! data, and links to other messages.
+//! The header of an envelope: message numbers, clock data, and links to other messages.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem::take, sync::Arc, time::Duration};
 
-use super::{KIND_ACTION, KIND_DATA, KIND_HERE, KIND_TEXT, Unverified};
+use super::{Content, KIND_ACTION, KIND_DATA, KIND_HERE, KIND_TEXT, Unverified};
 use crate::{
     base::{
         features,
@@ -13,8 +12,8 @@ use crate::{
     engine::rooms::history::version::Version,
 };
 
-/// An envelope's metadata.
-#[derive(Clone, Debug, Default)]
+/// An envelope's metadata, which can be read before the signature is checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Header {
     /// The run and number of the envelope's first message, or of the author's next message if the envelope
     /// has none.
@@ -54,6 +53,29 @@ pub(crate) struct Header {
 }
 
 impl Header {
+    /// Moves the header's fields out of a decoded `Content`.
+    pub(super) fn take_from(content: &mut Content) -> Self {
+        let may_have_links = matches!(content.kind, KIND_TEXT | KIND_ACTION);
+        Header {
+            place: SequenceNumber::decode(&content.place),
+            run_age: content.run_age,
+            pause: content.pause,
+            taken: take(&mut content.taken),
+            release: take(&mut content.release),
+            backlog: content.backlog,
+            offline_after: OfflineAfter::new(content.offline_after.into()),
+            profile: if features::EXEC.is_built { content.profile.take() } else { None },
+            lead: content.lead,
+            is_borrowed: content.borrowed,
+            echoes: take(&mut content.echoes),
+            endings: take(&mut content.endings),
+            // In an announcement, the `retain` flag means that the author is an MQTT broker.
+            is_broker: content.kind == KIND_HERE && content.retain,
+            version: Version(content.value_version),
+            links: if may_have_links { take(&mut content.links) } else { Vec::new() },
+        }
+    }
+
     /// Decodes [`Self::taken`] into milliseconds since 1970.
     pub(super) fn decode_taken(&self) -> Option<Arc<[u64]>> {
         let mut bytes = &self.taken[..];
@@ -85,35 +107,9 @@ impl From<SequenceNumber> for Header {
 impl Unverified {
     /// Returns the run and number of the first message, or `None` if the envelope has no numbered messages.
     pub(crate) fn first_message_number(&self) -> Option<SequenceNumber> {
-        let place = SequenceNumber::decode(&self.content.place);
+        let place = self.header.place;
         let has_messages = matches!(self.content.kind, KIND_TEXT | KIND_ACTION | KIND_DATA);
         // A run of 0 means that the author does not number its messages.
         (has_messages && place.run != 0).then_some(place)
-    }
-
-    pub(crate) fn header(&self) -> Header {
-        let content = &self.content;
-        // In an announcement, the `retain` flag means that the author is an MQTT broker.
-        Header {
-            place: SequenceNumber::decode(&content.place),
-            run_age: content.run_age,
-            pause: content.pause,
-            taken: content.taken.clone(),
-            release: content.release.clone(),
-            backlog: content.backlog,
-            offline_after: OfflineAfter::new(content.offline_after.into()),
-            profile: if features::EXEC.is_built { content.profile.clone() } else { None },
-            lead: content.lead,
-            is_borrowed: content.borrowed,
-            echoes: content.echoes.clone(),
-            endings: content.endings.clone(),
-            is_broker: content.kind == KIND_HERE && content.retain,
-            version: Version(content.value_version),
-            links: if matches!(content.kind, KIND_TEXT | KIND_ACTION) {
-                content.links.clone()
-            } else {
-                Vec::new()
-            },
-        }
     }
 }

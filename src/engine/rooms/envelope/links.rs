@@ -56,13 +56,12 @@ pub(crate) struct Change {
     pub(crate) message: MessageRef,
     /// The message's current version.
     pub(crate) envelope: Envelope,
-    pub(crate) header: Header,
     /// The new text. `None` deletes the message.
     pub(crate) text: Option<String>,
 }
 
 /// Signs a replacement, and encrypts it in a private room.
-type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
+type Seal<'a, E> = &'a dyn Fn(&Envelope) -> Result<Vec<u8>, E>;
 
 impl Header {
     /// Returns the message's revision, which is 0 for its first version. A message without a number (its run
@@ -132,8 +131,8 @@ impl Draft {
             None => change.deletion_replacements(),
         };
         let mut links = field(CORRECTS, &change.message.encode());
-        for (envelope, header) in &versions {
-            write_bytes(&mut links, REPLACEMENTS, &seal(envelope, header)?);
+        for envelope in &versions {
+            write_bytes(&mut links, REPLACEMENTS, &seal(envelope)?);
         }
         Ok(links)
     }
@@ -142,27 +141,25 @@ impl Draft {
 impl Change {
     /// Creates a second deletion of a deleted message. It also deletes the corrections in `items`, each of
     /// which is encoded by [`correction_item`].
-    pub(crate) fn repeated_deletion(
-        message: MessageRef,
-        envelope: &Envelope,
-        header: &Header,
-        items: &[u8],
-    ) -> Self {
-        let header = Header { links: with_revision(field(CORRECTIONS, items), DELETED), ..header.clone() };
-        Change { message, envelope: envelope.clone(), header, text: None }
+    pub(crate) fn repeated_deletion(message: MessageRef, envelope: &Envelope, items: &[u8]) -> Self {
+        let mut envelope = envelope.clone();
+        envelope.header.links = with_revision(field(CORRECTIONS, items), DELETED);
+        Change { message, envelope, text: None }
     }
 
     /// Whether the change deletes a message that is not deleted yet.
     pub(crate) fn is_first_deletion(&self) -> bool {
-        self.text.is_none() && self.header.revision() != DELETED
+        self.text.is_none() && self.envelope.header.revision() != DELETED
     }
 
     /// Builds the replacement for an edit. `time` and `header` are those of the correction that will carry
     /// it. That correction is added to the field `corrections`, so that a later deletion can find it.
-    fn edit_replacement(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
-        let old_links = Fields(&self.header.links);
-        let mut links =
-            with_revision(field(ORIGINAL, &self.message.id), self.header.revision().saturating_add(1));
+    fn edit_replacement(&self, text: &str, time: Timestamp, header: &Header) -> Envelope {
+        let old_links = Fields(&self.envelope.header.links);
+        let mut links = with_revision(
+            field(ORIGINAL, &self.message.id),
+            self.envelope.header.revision().saturating_add(1),
+        );
         write_bytes(
             &mut links,
             CORRECTIONS,
@@ -176,23 +173,30 @@ impl Change {
             Body::Said(Content::Action(_)) => Body::Said(Content::Action(text.into())),
             _ => Body::text(text),
         };
-        (Envelope { body, ..self.envelope.clone() }, Header { links, ..self.header.clone() })
+        self.version(body, links)
+    }
+
+    /// Returns another version of the message.
+    fn version(&self, body: Body, links: Vec<u8>) -> Envelope {
+        let mut version = Envelope { body, ..self.envelope.clone() };
+        version.header.links = links;
+        version
     }
 
     /// Builds the replacements for a deletion: one for the message, and one for each correction that contains
     /// an edited text of the message.
-    fn deletion_replacements(&self) -> Vec<(Envelope, Header)> {
+    fn deletion_replacements(&self) -> Vec<Envelope> {
         let links = with_revision(field(ORIGINAL, &self.message.id), DELETED);
-        let message = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
-        let mut versions = vec![(message, Header { links, ..self.header.clone() })];
-        let corrections = Fields(&self.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
+        let mut versions = vec![self.version(Body::text(DELETED_TEXT), links)];
+        let corrections =
+            Fields(&self.envelope.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
         versions.extend(corrections.filter_map(|item| self.blanked_correction(item)));
         versions
     }
 
     /// Builds the replacement that removes the text from an earlier correction, given its item of
     /// `corrections`.
-    fn blanked_correction(&self, correction: &[u8]) -> Option<(Envelope, Header)> {
+    fn blanked_correction(&self, correction: &[u8]) -> Option<Envelope> {
         let (time, rest) = correction.split_first_chunk()?;
         let (place, lead) = rest.split_last_chunk()?;
         let time = Timestamp::from_bits(u64::from_be_bytes(*time));
@@ -200,7 +204,7 @@ impl Change {
         let links = with_revision(field(CORRECTS, &self.message.encode()), DELETED);
         let header =
             Header { links, lead: u32::from_be_bytes(*lead), ..SequenceNumber::decode(place).into() };
-        Some((Envelope { time, body, ..self.envelope.clone() }, header))
+        Some(Envelope { time, header, body, ..self.envelope.clone() })
     }
 }
 

@@ -123,7 +123,8 @@ proptest! {
         let (room, nick): (Room, Nick) = (room.parse().expect("valid"), nick.parse().expect("valid"));
         let data = seal(&key(3), &room, &nick, Timestamp::from_bits(time), &body).expect("signs");
         let author = key(3).public().to_peer_id();
-        prop_assert_eq!(open(&data), Ok(Envelope { author, room, nick, time: Timestamp::from_bits(time), body }));
+        let time = Timestamp::from_bits(time);
+        prop_assert_eq!(open(&data), Ok(Envelope { author, room, nick, time, header: Header::default(), body }));
     }
 
     #[test]

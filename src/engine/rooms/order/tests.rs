@@ -65,9 +65,9 @@ impl Test {
     fn push(&mut self, run_ms: u64, number: u32, body: Body, origin: Origin) {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_ms(run_ms + u64::from(number));
-        let envelope = Envelope { author: self.author, room, nick, time, body };
-        let batch =
-            Batch::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
+        let header = SequenceNumber { run: run_ms << 16, number }.into();
+        let envelope = Envelope { author: self.author, room, nick, time, header, body };
+        let batch = Batch::new(envelope, [0; 32], origin);
         let said = Dating {
             at: (time.ms() + self.lag_ms).cast_signed(),
             is_exact: true,
@@ -374,8 +374,15 @@ fn messages_without_numbers_are_sorted_until_the_first_comparison() {
     for (count, text) in [(2, "c"), (0, "a"), (1, "b")] {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_bits(START << 16 | count);
-        let envelope = Envelope { author: test.author, room, nick, time, body: Body::text(text) };
-        test.order.push(Batch::new(envelope, &Default::default(), [0; 32], Origin::Gossip), true, test.now);
+        let envelope = Envelope {
+            author: test.author,
+            room,
+            nick,
+            time,
+            header: Default::default(),
+            body: Body::text(text),
+        };
+        test.order.push(Batch::new(envelope, [0; 32], Origin::Gossip), true, test.now);
     }
     test.order.on_compared(Timestamp::END, test.now);
     assert_eq!(test.appended(), "a b c");

@@ -100,15 +100,9 @@ impl Clocks {
     }
 
     /// Creates the batch of an envelope that gossip has just delivered, or that this node has just written.
-    pub(super) fn live_batch(
-        &self,
-        envelope: Envelope,
-        header: &Header,
-        id: MessageId,
-        origin: Origin,
-    ) -> Batch {
+    pub(super) fn live_batch(&self, envelope: Envelope, id: MessageId, origin: Origin) -> Batch {
         let at = self.steady();
-        let batch = Batch::new(envelope, header, id, origin);
+        let batch = Batch::new(envelope, id, origin);
         // This node's own clock always agrees with its own batches, so those need a confirmed clock.
         let is_shown_time_trusted = self.is_shown_time_near(batch.time.shown_ms(batch.lead), at)
             && (!batch.is_own() || self.hybrid.is_confirmed());

@@ -21,7 +21,7 @@ use crate::{
     engine::{
         api::Stats,
         rooms::{
-            envelope::{Body, Envelope, Header, OpenError, Unverified, marks},
+            envelope::{Body, Envelope, OpenError, Unverified, marks},
             history::{Entry, Key},
             limits, plain,
             private::Source,
@@ -118,7 +118,6 @@ impl Intake {
             cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
             return Err(Validation::Known);
         }
-        let header = message.header();
         let missing_members = message.missing();
         let envelope = match message.verify_signature() {
             Ok(envelope) => envelope,
@@ -132,25 +131,19 @@ impl Intake {
             return Err(Validation::Unknown);
         }
         if shared.membership.moderation().denies(&envelope.author) {
-            shared.ignore(shared.clocks.live_batch(envelope, &header, delivery.id, Origin::Gossip), room, cx);
+            shared.ignore(shared.clocks.live_batch(envelope, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
         let is_live = delivery.from == envelope.author;
         let from = (cx.ip_of)(&delivery.from);
-        match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
+        match self.check_time(&envelope, &delivery.id, from, is_live, shared) {
             Freshness::Fresh => {
                 let author = envelope.author;
                 match envelope.body {
                     Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
-                        shared.membership.on_mark(
-                            &envelope,
-                            &header,
-                            kind,
-                            &missing_members,
-                            &shared.clocks,
-                        )?;
+                        shared.membership.on_mark(&envelope, kind, &missing_members, &shared.clocks)?;
                     }
-                    _ => accept_within_rate(envelope, &header, (delivery.id, data), from, shared, cx)?,
+                    _ => accept_within_rate(envelope, (delivery.id, data), from, shared, cx)?,
                 }
                 Ok(Some(author))
             }
@@ -161,7 +154,7 @@ impl Intake {
             Freshness::Stale => {
                 // A stale message may be genuine. So request an exchange of histories. It fetches the message
                 // by its number, which is safe against replays.
-                let is_numbered_message = header.place.run != 0 && envelope.body.is_said();
+                let is_numbered_message = envelope.header.place.run != 0 && envelope.body.is_said();
                 if is_numbered_message {
                     shared.exchanges.request(room, delivery.from, shared.clocks.now() + limits::HISTORY_PACE);
                 }
@@ -177,13 +170,14 @@ impl Intake {
     fn check_time(
         &mut self,
         envelope: &Envelope,
-        (header, id): (&Header, &MessageId),
+        id: &MessageId,
         from: IpAddr,
         is_live: bool,
         shared: &mut Shared,
     ) -> Freshness {
+        let Envelope { author, room, time, header, .. } = envelope;
         let local = shared.membership.local();
-        if envelope.author == local {
+        if *author == local {
             return Freshness::Duplicate;
         }
         let clock_before = shared.clocks.hybrid().now();
@@ -192,7 +186,7 @@ impl Intake {
             // node's.
             let time_before = shared.clocks.time();
             let was_unsure = shared.clocks.hybrid().is_unsure();
-            shared.clocks.hybrid_mut().on_envelope(envelope.author, from, (envelope.time, header));
+            shared.clocks.hybrid_mut().on_envelope(*author, from, (*time, header));
             // Announcements were held back while this node did not know the time.
             if was_unsure && !shared.clocks.hybrid().is_unsure() {
                 shared.membership.announce_soon(shared.clocks.now());
@@ -203,7 +197,6 @@ impl Intake {
             }
         }
         let arrival = Arrival { now: shared.clocks.time(), from, is_live };
-        let Envelope { author, room, time, .. } = envelope;
         let mut freshness = self.replay.check(*author, *time, arrival);
         // A stale message that answers this node's challenge is no replay.
         if freshness == Freshness::Stale
@@ -304,7 +297,6 @@ fn judge_unverified_plain(error: &OpenError, raw: &RawMessage<'_>) -> Validation
 /// is a retained value that has to be refused.
 fn accept_within_rate(
     envelope: Envelope,
-    header: &Header,
     (id, data): (MessageId, &[u8]),
     from: IpAddr,
     shared: &mut Shared,
@@ -315,13 +307,13 @@ fn accept_within_rate(
         return Err(Validation::Ignored);
     }
     // Even above its rate, an author can edit or delete a message.
-    accept_replacements(room, header, shared, cx);
+    accept_replacements(room, &envelope.header, shared, cx);
     let moderation = shared.membership.moderation_mut();
     if !moderation.admit_within_rate(&envelope.author, envelope.body.messages(), shared.clocks.now()) {
-        shared.ignore(shared.clocks.live_batch(envelope, header, id, Origin::Gossip), room, cx);
+        shared.ignore(shared.clocks.live_batch(envelope, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }
-    accept_live(envelope, header, (id, data), from, shared, cx);
+    accept_live(envelope, (id, data), from, shared, cx);
     Ok(())
 }
 
@@ -329,7 +321,6 @@ fn accept_within_rate(
 /// address of the peer that delivered the envelope.
 fn accept_live(
     envelope: Envelope,
-    header: &Header,
     (id, data): (MessageId, &[u8]),
     from: IpAddr,
     shared: &mut Shared,
@@ -339,7 +330,7 @@ fn accept_live(
     // A new run shows that the member has restarted, perhaps without seeming to leave. The member has to
     // learn the others' names again.
     let known_run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
-    let has_restarted = known_run.is_some_and(|run| run != 0 && run != header.place.run);
+    let has_restarted = known_run.is_some_and(|run| run != 0 && run != envelope.header.place.run);
     let is_announcement = matches!(envelope.body, Body::Here(..));
     if is_announcement
         && has_restarted
@@ -347,13 +338,14 @@ fn accept_live(
     {
         presence.answer_newcomer(shared.clocks.now());
     }
-    if !shared.membership.on_envelope(&envelope, header, from, &shared.clocks, cx) {
+    if !shared.membership.on_envelope(&envelope, from, &shared.clocks, cx) {
         return;
     }
 
-    let entry = envelope.body.is_said().then(|| Entry::of(&envelope, header, id, data));
-    let batch = shared.clocks.live_batch(envelope, header, id, Origin::Gossip);
-    shared.log.push_goodbyes(room, &batch, &header.endings, &shared.clocks);
+    let entry = envelope.body.is_said().then(|| Entry::of(&envelope, id, data));
+    let endings = envelope.header.endings.clone();
+    let batch = shared.clocks.live_batch(envelope, id, Origin::Gossip);
+    shared.log.push_goodbyes(room, &batch, &endings, &shared.clocks);
     if let Some(entry) = entry {
         shared.log.store_batch(room, &batch, entry, &shared.clocks);
     }

@@ -455,17 +455,15 @@ pub(super) fn decode_batch(
     entry: &Entry,
     origin: Origin,
 ) -> Option<Batch> {
-    decode_batch_with_header(private_rooms, room, entry, origin).map(|(batch, _)| batch)
+    Some(Batch::of_entry(decode_envelope(private_rooms, room, entry)?, entry, origin))
 }
 
-/// Like [`decode_batch`], and also returns the message's header.
-pub(super) fn decode_batch_with_header(
+/// Decodes the envelope of a stored message.
+pub(super) fn decode_envelope(
     private_rooms: &PrivateRooms,
     room: &Room,
     entry: &Entry,
-    origin: Origin,
-) -> Option<(Batch, envelope::Header)> {
+) -> Option<envelope::Envelope> {
     let (message, _) = read(private_rooms, room, entry.data.as_ref()?, Source::Memory).ok()?;
-    let header = message.header();
-    Some((Batch { written: entry.said, ..Batch::new(message.trust(), &header, entry.id, origin) }, header))
+    Some(message.trust())
 }

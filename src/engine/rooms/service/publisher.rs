@@ -33,7 +33,7 @@ use crate::{
             Settings,
             clock::PersistentClock,
             endings::{Endings, Identity},
-            envelope::{self, Body, Header, links::Draft, seal_with_header},
+            envelope::{self, Body, Envelope, Header, links::Draft, seal_with_header},
             history::version::Version,
             limits,
             plain::Signer,
@@ -81,7 +81,7 @@ pub(super) struct OwnRun {
     /// When the run began. Unlike an `Instant`, the steady time includes the time for which the machine sleeps.
     began: Steady,
     /// When the latest message was sealed.
-    last_line_at: Steady,
+    last_message_at: Steady,
     /// The latest timestamp of the run.
     pub(super) latest_time: Timestamp,
 }
@@ -234,10 +234,10 @@ impl OwnRun {
     /// it has missed the message before. A message leaves out a pause so short that even a visitor fetches
     /// both messages.
     fn pause_before(&mut self, body: &Body, now: Steady) -> u64 {
-        let pause_ms = age(self.last_line_at, now).max(1);
+        let pause_ms = age(self.last_message_at, now).max(1);
         let is_implied = body.is_said() && pause_ms < millis(limits::GOSSIP_SPREAD_TIME).cast_unsigned();
         if body.is_said() {
-            self.last_line_at = now;
+            self.last_message_at = now;
         }
         if self.place.number == 0 || is_implied { 0 } else { pause_ms }
     }
@@ -471,16 +471,11 @@ impl Publisher {
         if features::HAS_EDITING
             && let Some(draft) = draft
         {
-            header.links = draft.encode(time, &header, &|message, header| {
-                let data = seal_with_header(
-                    &self.key,
-                    &topic,
-                    &message.nick,
-                    (message.time, header),
-                    &message.body,
-                )?;
-                target.encrypt(&message.body, message.time, data)
-            })?;
+            header.links =
+                draft.encode(time, &header, &|Envelope { nick, time, header, body, .. }| {
+                    let data = seal_with_header(&self.key, &topic, nick, (*time, header), body)?;
+                    target.encrypt(body, *time, data)
+                })?;
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain_signer.is_some() => text.as_bytes().to_vec(),

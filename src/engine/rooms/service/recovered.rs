@@ -122,10 +122,10 @@ pub(super) fn accept_version(
         return None;
     }
     let envelope = message.verify_signature().ok()?;
-    let mut entry = Entry::of(&envelope, &header, id, data);
+    let mut entry = Entry::of(&envelope, id, data);
     entry.said = shared.clocks.date_by_time(entry.shown_ms());
     entry.arrived = shared.clocks.steady();
-    let batch = Batch { written: entry.said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
+    let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
     shared.log.replace(room, &batch, &entry, &shared.clocks);
 
     // Gossip must no longer pass on the versions that this one replaces.

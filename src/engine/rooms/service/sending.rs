@@ -399,10 +399,11 @@ impl Sending {
             room: room.clone(),
             nick: shared.membership.nick().clone(),
             time: sealed.time,
+            header: sealed.header.clone(),
             body,
         };
-        let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
-        let batch = shared.clocks.live_batch(envelope, &sealed.header, id, origin);
+        let entry = Entry::of(&envelope, id, &sealed.data);
+        let batch = shared.clocks.live_batch(envelope, id, origin);
         shared.log.store_batch(room, &batch, entry, &shared.clocks);
         let is_first_of_run = batch.place.number == 0;
         if is_first_of_run {

@@ -26,7 +26,7 @@ use crate::{
         api::SendMode,
         rooms::{
             envelope::{
-                Body, Envelope, Header,
+                Body, Envelope,
                 links::{Change, Draft, correction_item},
             },
             history::query::{Found, Query},
@@ -91,8 +91,9 @@ impl StrayEdits {
     /// Examines a message of this node. The search runs backwards, so it meets edits before their message,
     /// and collects them. At a message that is deleted, it queues a repeated deletion that lists the
     /// message's edits.
-    fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
+    fn on_message(&mut self, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
+        let header = &envelope.header;
         let links = header.decode_links()?;
         if let (Some(message), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
@@ -111,7 +112,7 @@ impl StrayEdits {
         if links.revision == DELETED {
             // One deletion lists at most `limits::EDITS` edits.
             for items in edits.chunks(limits::EDITS.into()) {
-                self.deletions.push(Change::repeated_deletion(message, envelope, header, &items.concat()));
+                self.deletions.push(Change::repeated_deletion(message, envelope, &items.concat()));
             }
         }
         Some(())
@@ -168,7 +169,7 @@ impl StrayEdits {
             if let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory)
                 && message.author() == shared.membership.local()
             {
-                self.on_message(&message.header(), &Envelope { room: room.clone(), ..message.trust() });
+                self.on_message(&Envelope { room: room.clone(), ..message.trust() });
             }
         }
         self.on_page_end(page);

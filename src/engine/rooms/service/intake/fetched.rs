@@ -23,7 +23,7 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             authors::AuthorRates,
-            envelope::{self, Envelope, Header, OpenError},
+            envelope::{self, Envelope, OpenError},
             history::{Entry, Key, limits::HISTORY_PER_TURN, numbers, service::Ended},
             limits,
             private::Source,
@@ -58,7 +58,6 @@ impl PreviewedReplacement {
 /// A fetched message whose signature is valid.
 struct Verified {
     envelope: Envelope,
-    header: Header,
     /// Whether the message counts only as the retained value of its subject, because it is too old for the
     /// history or has arrived before.
     is_retained_only: bool,
@@ -195,7 +194,7 @@ impl Intake {
         }
 
         let has_age = reported_dating.is_some();
-        let Verified { envelope, header, is_retained_only } =
+        let Verified { envelope, is_retained_only } =
             match open_fetched(room, (id, data), peer, has_age, shared, cx) {
                 Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
                 // The message is known or out of range, or has no messages.
@@ -215,7 +214,7 @@ impl Intake {
             return Ok(false);
         }
         let author = &envelope.author;
-        accept_carried(room, &header, author, shared, cx);
+        accept_carried(&envelope, shared, cx);
         let time = envelope.time;
         let is_within_rate = *author == shared.membership.local()
             || shared.membership.moderation().admit_fetched(
@@ -225,14 +224,15 @@ impl Intake {
                 *began,
             );
         let is_ignored = shared.membership.moderation().denies(author) || !is_within_rate;
-        let mut entry = Entry::of(&envelope, &header, id, data);
+        let mut entry = Entry::of(&envelope, id, data);
         let shown_ms = entry.shown_ms();
         entry.said = match reported_dating {
             Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *exchange_duration),
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
-        let batch = Batch { written: entry.said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
+        let endings = envelope.header.endings.clone();
+        let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
         // A message below the floor belongs to a part of the history of which this node no longer knows what
         // has arrived. It may have been delivered before, so it counts only as a retained value.
         if is_retained_only || shared.log.is_below_floor(room, &entry) {
@@ -242,7 +242,7 @@ impl Intake {
             shared.ignore(batch, room, cx);
             return Ok(false);
         }
-        shared.log.push_goodbyes(room, &batch, &header.endings, &shared.clocks);
+        shared.log.push_goodbyes(room, &batch, &endings, &shared.clocks);
         let source = Fetch {
             exchange_duration: *exchange_duration,
             is_from_author: batch.author == *peer,
@@ -324,13 +324,13 @@ fn open_fetched(
         return Err(OpenError::Unreadable);
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
-    Ok(Some(Verified { envelope, header, is_retained_only: is_old || was_known }))
+    Ok(Some(Verified { envelope, is_retained_only: is_old || was_known }))
 }
 
 /// Applies the replacements that a fetched correction carries. Its author vouches for them, whoever has sent it.
-fn accept_carried(room: &Room, header: &Header, author: &PeerId, shared: &mut Shared, cx: &mut Context<'_>) {
-    for replacement in header.replacements() {
-        accept_version(room, replacement, Some(author), shared, cx);
+fn accept_carried(correction: &Envelope, shared: &mut Shared, cx: &mut Context<'_>) {
+    for replacement in correction.header.replacements() {
+        accept_version(&correction.room, replacement, Some(&correction.author), shared, cx);
     }
 }
 
@@ -380,7 +380,8 @@ fn preview(fetched: &mut Fetched, shared: &Shared) -> bool {
         *previewed_count = at + 1;
         count += 1;
         let data = &ended.envelopes[at];
-        let Some(header) = read(data).map(|message| message.header()) else { continue };
+        let Some(outer) = read(data) else { continue };
+        let header = outer.header();
         // The envelope is either a replacement itself, or a correction that carries replacements.
         let versions = if header.revision() > 0 { vec![&data[..]] } else { header.replacements() };
         for data in versions {

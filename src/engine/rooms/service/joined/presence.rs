@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use crate::{
     base::model::{Nick, OfflineAfter, Timestamp},
     engine::rooms::{
-        envelope::{Envelope, Header},
+        envelope::Envelope,
         limits,
         members::{Announcer, MemberChange, Members, Sign, answer_chance},
     },
@@ -141,8 +141,8 @@ impl Presence {
 
     /// Records the clock and the pulse of an announcement's author. `time` is the current time by this node's
     /// clock.
-    pub(crate) fn on_announcement(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
-        let author = &envelope.author;
+    pub(crate) fn on_announcement(&mut self, envelope: &Envelope, time: Timestamp) {
+        let Envelope { author, header, .. } = envelope;
         // Of the two nodes' values of `--offline-after`, the longer applies.
         let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
         let shown_time = header.shown_time(envelope.time);
@@ -371,11 +371,12 @@ mod tests {
             room: "den".parse().expect("a name"),
             nick: "bob".parse().expect("a nickname"),
             time,
+            header: SequenceNumber { run: time.bits(), number: 0 }.into(),
             body: Body::Here(Vec::new(), Vec::new()),
         };
         let sign = Sign { nick: &envelope.nick, is_chat: false, from: Ipv4Addr::LOCALHOST.into() };
         presence.on_message(envelope.author, sign, now);
-        presence.on_announcement(&envelope, &SequenceNumber { run: time.bits(), number: 0 }.into(), time);
+        presence.on_announcement(&envelope, time);
         envelope.author
     }
 

@@ -20,7 +20,7 @@ use crate::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
         rooms::{
             envelope::{
-                Body, Envelope, Header,
+                Body, Envelope,
                 marks::{MISSING, TYPING},
             },
             members::{Announcer, MemberChange, Members, Sign},
@@ -174,12 +174,11 @@ impl Membership {
     pub(crate) fn on_envelope(
         &mut self,
         envelope: &Envelope,
-        header: &Header,
         from: IpAddr,
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) -> bool {
-        let Envelope { author, room, nick, body, .. } = envelope;
+        let Envelope { author, room, nick, header, body, .. } = envelope;
         match body {
             // A message does not bring back a member that has just failed, since the member may be unable to
             // receive.
@@ -191,7 +190,7 @@ impl Membership {
                 self.on_member_message(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.private_rooms.record_message(room, author, nick);
                 if !body.is_said() {
-                    self.on_announcement(envelope, header, clocks);
+                    self.on_announcement(envelope, clocks);
                 }
                 self.promote_to_neighbour(room, *author, clocks, cx);
             }
@@ -223,16 +222,16 @@ impl Membership {
                 self.note_board(room, author, clocks.now());
             }
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
-            self.note_broker(envelope, header.is_broker);
+            self.note_broker(envelope);
         }
         true
     }
 
     /// Passes an announcement to the room's [`Presence`], and warns if its author's warren is too old.
-    fn on_announcement(&mut self, envelope: &Envelope, header: &Header, clocks: &Clocks) {
-        let Envelope { author, room, .. } = envelope;
+    fn on_announcement(&mut self, envelope: &Envelope, clocks: &Clocks) {
+        let Envelope { author, room, header, .. } = envelope;
         let Some(presence) = self.presence_mut(room) else { return };
-        presence.on_announcement(envelope, header, clocks.time());
+        presence.on_announcement(envelope, clocks.time());
         // A member that does not number its own messages cannot read batches either.
         if header.place.run == 0 && presence.note_outdated(*author) {
             logs::warn!("the warren of {author} in '{room}' is too old, and may miss messages; upgrade it");
@@ -260,13 +259,13 @@ impl Membership {
     }
 
     /// Notifies the MQTT server whether the author of an announcement is a broker, too.
-    fn note_broker(&mut self, envelope: &Envelope, is_broker: bool) {
-        let Envelope { author, room, nick, .. } = envelope;
+    fn note_broker(&mut self, envelope: &Envelope) {
+        let Envelope { author, room, nick, header, .. } = envelope;
         if !self.is_broker(room) {
             return;
         }
         // A broker is shown by its nickname, since one person may have several brokers.
-        let name = (is_broker && !self.moderation.is_muted(author))
+        let name = (header.is_broker && !self.moderation.is_muted(author))
             .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));
         self.event_bus().emit(Event::Broker(*author, name));
     }
@@ -282,12 +281,11 @@ impl Membership {
     pub(crate) fn on_mark(
         &mut self,
         mark: &Envelope,
-        header: &Header,
         kind: u32,
         missing: &[PeerId],
         clocks: &Clocks,
     ) -> Result<(), Validation> {
-        let Envelope { author, room, nick, time, .. } = mark;
+        let Envelope { author, room, nick, time, header, .. } = mark;
         let now = clocks.now();
         let is_muted = self.moderation.is_muted(author);
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };

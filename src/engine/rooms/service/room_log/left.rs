@@ -10,13 +10,17 @@ use super::RoomLog;
 use crate::{
     base::{
         features,
-        model::{Room, Timestamp, batch::Origin, limits::ROOMS},
+        model::{
+            Room, Timestamp,
+            batch::{Batch, Origin},
+            limits::ROOMS,
+        },
     },
     engine::rooms::{
         history::{Entry, ledger::Ledger},
         service::{
             clocks::Clocks,
-            privacy::{Privacy, decode_batch_with_header},
+            privacy::{Privacy, decode_envelope},
         },
     },
 };
@@ -35,7 +39,7 @@ impl RoomLog {
     /// Removes the state of a room that this node has left. The history is kept, unless the node has only
     /// visited the room.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
-        debug_assert!(self.is_drained(), "readers get a room's last posts before it is left");
+        debug_assert!(self.is_drained(), "readers get a room's last batches before it is left");
         let Some(left) = self.rooms.remove(room) else { return };
         let mut ledger = left.order.ledger;
         if !left.has_stayed {
@@ -105,11 +109,11 @@ impl RoomLog {
     /// Gives stored messages that have no offset yet to the ordering stage.
     pub(super) fn push_stored(&mut self, room: &Room, entries: &[Entry], privacy: &Privacy, clocks: &Clocks) {
         for entry in entries {
-            if let Some((batch, header)) =
-                decode_batch_with_header(&privacy.private_rooms, room, entry, Origin::Earlier)
-            {
+            if let Some(envelope) = decode_envelope(&privacy.private_rooms, room, entry) {
+                let endings = envelope.header.endings.clone();
+                let batch = Batch::of_entry(envelope, entry, Origin::Earlier);
                 // The first message of a run may have waited for the end of the previous run.
-                self.push_goodbyes(room, &batch, &header.endings, clocks);
+                self.push_goodbyes(room, &batch, &endings, clocks);
                 let is_new = true;
                 self.push(room, batch, is_new, clocks);
             }

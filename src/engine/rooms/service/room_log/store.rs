@@ -694,12 +694,11 @@ fn decode_for_import(
 ) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
-        let header = message.header();
         let envelope = message.trust();
-        for replacement in header.replacements() {
+        for replacement in envelope.header.replacements() {
             on_replacement(replacement);
         }
-        let entry = Entry::of(&envelope, &header, id, data);
+        let entry = Entry::of(&envelope, id, data);
         // The disk keeps no names of a private room's members.
         let nick = if privacy.is_private(room) { None } else { Some(envelope.nick) };
         return Import::Message(entry, envelope.author, nick);

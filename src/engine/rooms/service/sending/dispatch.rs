@@ -265,11 +265,9 @@ impl Sending {
         let draft = match corrected {
             None => message.reply.map(Draft::Reply),
             Some((message_ref, Ok((read, _)))) => {
-                let header = read.header();
                 let text = edited_text(message.content.text().0).map(String::from);
                 Some(Draft::Correction(Box::new(Change {
                     message: message_ref,
-                    header,
                     envelope: read.trust(),
                     text,
                 })))
@@ -363,21 +361,21 @@ impl Sending {
     ) -> Option<Sent> {
         let (message, _) = shared.membership.privacy().read(room, data, Source::Memory).ok()?;
         let id = message_id(data);
-        let header = message.header();
         let envelope = message.trust();
-        let mut entry = Entry::of(&envelope, &header, id, data);
-        let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
+        let mut entry = Entry::of(&envelope, id, data);
+        let sent =
+            Sent { at: shared.clocks.now(), place: envelope.header.place, time: envelope.time, misses: 0 };
         // A neighbour reports each run only once, and the crash may have come just after that. So this node
         // reads its neighbours' records of runs again.
         shared.log.with_ordering_stage(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         let said = shared.clocks.date_by_time(entry.shown_ms());
-        if shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
+        if shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), sent.place) {
             entry.said = said;
             entry.arrived = shared.clocks.steady();
             shared.log.store_again(room, entry);
         } else {
-            let batch = Batch { written: said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
-            accept_replacements(room, &header, shared, cx);
+            accept_replacements(room, &envelope.header, shared, cx);
+            let batch = Batch { written: said, ..Batch::new(envelope, id, Origin::Earlier) };
             self.endings.extend(batch.place.after(batch.messages));
             shared.log.keep_until_delivered(room, said.at, &shared.membership);
             shared.log.store_batch(room, &batch, entry, &shared.clocks);

@@ -137,12 +137,7 @@ impl Sending {
                 format!("it was edited {} times; delete it and send a new one", limits::EDITS)
             }
             _ => {
-                return Ok(Change {
-                    message: found.message(),
-                    header: read.header(),
-                    envelope: read.trust(),
-                    text,
-                });
+                return Ok(Change { message: found.message(), envelope: read.trust(), text });
             }
         };
         Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))

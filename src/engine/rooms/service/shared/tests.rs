@@ -72,9 +72,10 @@ fn batch(author: PeerId, number: u32, shared: &Shared) -> Batch {
         room: room(),
         nick: "bob".parse().expect("a nickname"),
         time: Timestamp::from_bits(place.run + u64::from(number)),
+        header: place.into(),
         body: Body::text(number.to_string()),
     };
-    shared.clocks.live_batch(envelope, &place.into(), MessageId::default(), Origin::Gossip)
+    shared.clocks.live_batch(envelope, MessageId::default(), Origin::Gossip)
 }
 
 /// Takes the number and the offset of each batch that the log has appended.
