@@ -1,5 +1,5 @@
-//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects (the labels of data messages)
-//! of one room. `docs/use/mqtt.md` describes what clients can rely on.
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/use/mqtt.md`
+//! describes what clients can rely on.
 //!
 //! ```text
 //!  sockets ──▶ broker ──▶ outbox ──▶ room

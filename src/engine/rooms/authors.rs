@@ -18,6 +18,17 @@ use crate::base::{
     rate_limit::{self, Bucket, Rate, Tally},
 };
 
+/// An author may send a burst of `--author-rate` times this many messages. Each line of a pasted text is a
+/// message.
+const AUTHOR_BURST_SECONDS: u32 = 10;
+
+/// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
+/// gets a burst for each.
+const PACED_AUTHORS: usize = 256;
+
+/// Minimum time between two log lines about authors that exceed their rate.
+const AUTHOR_REPORT: Duration = Duration::from_secs(60);
+
 /// The deny list and the rate limit for authors, with each author's recent usage.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
@@ -36,7 +47,7 @@ pub(super) struct AuthorRates(FlatMap<PeerId, Bucket>);
 impl Authors {
     pub(super) fn new(deny: &[PeerId], author_rate: Option<u32>) -> Self {
         let rate = |per_second| Rate {
-            burst: per_second * limits::AUTHOR_BURST_SECONDS,
+            burst: per_second * AUTHOR_BURST_SECONDS,
             interval: Duration::from_secs(1) / per_second,
         };
         let denied = deny.iter().copied().collect();
@@ -50,9 +61,9 @@ impl Authors {
 
     /// Charges the messages of a live envelope to its author, and returns whether they are within the rate.
     /// Either all messages of an envelope are accepted, or none.
-    pub(super) fn try_charge(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+    pub(super) fn try_charge(&mut self, author: &PeerId, count: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| self.rates.try_charge(rate, author, lines, now))
+            || self.rate.as_ref().is_none_or(|rate| self.rates.try_charge(rate, author, count, now))
     }
 
     /// Like [`Self::try_charge`], for an envelope from a neighbour's history. The rate applies to the
@@ -63,33 +74,33 @@ impl Authors {
     pub(super) fn try_charge_fetched(
         &self,
         author: &PeerId,
-        (time, lines): (Timestamp, u32),
+        (time, count): (Timestamp, u32),
         rates: &mut AuthorRates,
         epoch: Instant,
     ) -> bool {
         let sent = epoch + Duration::from_millis(time.ms());
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| rates.try_charge(rate, author, lines, sent))
+            || self.rate.as_ref().is_none_or(|rate| rates.try_charge(rate, author, count, sent))
     }
 
     /// Counts messages that exceeded the rate. If a report is due, returns the count since the last report.
-    pub(super) fn count_excess(&mut self, lines: u32, now: Instant) -> Option<usize> {
-        self.excess.add(lines as usize);
-        self.excess.take(now, now + limits::AUTHOR_REPORT)
+    pub(super) fn count_excess(&mut self, count: u32, now: Instant) -> Option<usize> {
+        self.excess.add(count as usize);
+        self.excess.take(now, now + AUTHOR_REPORT)
     }
 }
 
 impl AuthorRates {
-    fn try_charge(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
+    fn try_charge(&mut self, rate: &Rate, author: &PeerId, count: u32, now: Instant) -> bool {
         // A batch cannot be split, and may have more messages than the burst. So only one message has to fit
         // now, and the others are charged as a debt. A bucket is the time at which it is full again, so the
         // debt moves that time further ahead.
-        let debt_lines = lines.min(limits::BATCH_MESSAGES as u32).saturating_sub(1);
-        let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - debt_lines, now) else {
+        let debt = count.min(limits::BATCH_MESSAGES as u32).saturating_sub(1);
+        let Some(bucket) = rate.take_many(self.0.get(author).copied(), count - debt, now) else {
             return false;
         };
-        let bucket = bucket + rate.interval * debt_lines;
-        rate_limit::store(&mut self.0, limits::PACED_AUTHORS, *author, bucket);
+        let bucket = bucket + rate.interval * debt;
+        rate_limit::store(&mut self.0, PACED_AUTHORS, *author, bucket);
         true
     }
 }
@@ -105,21 +116,21 @@ mod tests {
         let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
         let (ada, eve) = (PeerId::random(), PeerId::random());
         let mut taken = |author, now| (0..1000).filter(|_| authors.try_charge(author, 1, now)).count();
-        let burst = 2 * limits::AUTHOR_BURST_SECONDS as usize;
+        let burst = 2 * AUTHOR_BURST_SECONDS as usize;
         assert_eq!((taken(&eve, now), taken(&ada, now)), (burst, burst));
         assert_eq!((taken(&eve, now + SECOND), taken(&eve, now + 2 * SECOND)), (2, 2));
         assert_eq!(taken(&ada, now + 100 * SECOND), burst);
     }
 
     #[test]
-    fn each_line_of_an_envelope_counts() {
+    fn each_message_of_an_envelope_counts() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
-        let burst = limits::AUTHOR_BURST_SECONDS;
-        assert_eq!([burst - 1, 1, 1].map(|lines| authors.try_charge(&eve, lines, now)), [true, true, false]);
+        let burst = AUTHOR_BURST_SECONDS;
+        assert_eq!([burst - 1, 1, 1].map(|count| authors.try_charge(&eve, count, now)), [true, true, false]);
     }
 
     #[test]
-    fn batches_above_the_burst_get_the_rate_of_single_lines() {
+    fn batches_above_the_burst_get_the_rate_of_single_messages() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         assert!(
             !authors.try_charge(&eve, 2 * limits::BATCH_MESSAGES as u32, now),
@@ -139,9 +150,9 @@ mod tests {
     fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         while authors.try_charge(&eve, 1, now) {}
-        (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.try_charge(&PeerId::random(), 1, now)));
+        (0..2 * PACED_AUTHORS).for_each(|_| assert!(authors.try_charge(&PeerId::random(), 1, now)));
         assert!(!authors.try_charge(&eve, 1, now));
-        assert!(authors.rates.0.len() <= limits::PACED_AUTHORS);
+        assert!(authors.rates.0.len() <= PACED_AUTHORS);
     }
 
     #[test]
@@ -154,7 +165,7 @@ mod tests {
             (0..1000).filter(|n| authors.try_charge_fetched(&ada, (at(*n), 1), &mut rates, epoch)).count()
         };
         assert_eq!(taken(1000), 1000, "however fast they come now");
-        assert_eq!(taken(1), limits::AUTHOR_BURST_SECONDS as usize);
+        assert_eq!(taken(1), AUTHOR_BURST_SECONDS as usize);
     }
 
     #[test]
@@ -162,6 +173,6 @@ mod tests {
         let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
         assert_eq!(authors.count_excess(1, now), Some(1));
         assert!((0..9).all(|_| authors.count_excess(1, now + SECOND).is_none()));
-        assert_eq!(authors.count_excess(1, now + limits::AUTHOR_REPORT), Some(10));
+        assert_eq!(authors.count_excess(1, now + AUTHOR_REPORT), Some(10));
     }
 }

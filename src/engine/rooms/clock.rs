@@ -6,8 +6,8 @@
 //! node estimates the current time by these rules:
 //!
 //! 1. It uses the system clock, if that is plausible. No single peer can override it.
-//! 2. If it has neighbours in at least [`limits::CLOCK_NETWORKS`] IP networks, and none of them agrees with
-//!    the system clock, it uses their median.
+//! 2. If it has neighbours in at least [`CLOCK_NETWORKS`] IP networks, and none of them agrees with the
+//!    system clock, it uses their median.
 //! 3. Without a plausible system clock it uses the median of the neighbours, even if there is only one.
 //!
 //! Each [`Timestamp`] of this node is later than all its earlier ones, and than the messages that it answers.
@@ -31,7 +31,7 @@ pub(crate) use self::persistent::PersistentClock;
 
 use std::{
     net::IpAddr,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use libp2p::PeerId;
@@ -42,6 +42,12 @@ use self::{
 };
 use super::{envelope::Header, limits};
 use crate::base::model::Timestamp;
+
+/// Minimum number of IP networks whose neighbours can overrule this node's system clock.
+const CLOCK_NETWORKS: usize = 3;
+
+/// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
+const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
 /// The hybrid logical clock of one node.
 ///
@@ -82,7 +88,7 @@ impl Clock {
         let wall = Timestamp::from_wall(wall);
         let is_wall_doubtful = persisted.is_some_and(|until| {
             let has_lost_time = wall.ahead(limits::CLOCK_AHEAD) < until;
-            let is_far_ahead = wall > until.ahead(limits::CLOCK_PAUSE);
+            let is_far_ahead = wall > until.ahead(CLOCK_PAUSE);
             has_lost_time || is_far_ahead
         });
         Clock {
@@ -132,10 +138,7 @@ impl Clock {
     pub(crate) fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
         // This is called many times for each message, so the neighbours are consulted only if they can matter.
         let wall_time = Timestamp::from_wall(wall);
-        if self.neighbours.len() < limits::CLOCK_NETWORKS
-            && !self.is_wall_doubtful
-            && wall_time.is_plausible()
-        {
+        if self.neighbours.len() < CLOCK_NETWORKS && !self.is_wall_doubtful && wall_time.is_plausible() {
             return wall_time;
         }
         self.estimate(wall, &self.neighbours.clocks(now), now).time
@@ -255,7 +258,7 @@ impl Clock {
         let has_returned = wall.ahead(limits::CLOCK_AHEAD) < self.highest_wall;
         let is_wall_confirmed = self.has_been_set(wall, now) || has_returned || do_all_agree;
         let is_wall_usable = wall.is_plausible() && (is_wall_confirmed || !self.is_wall_doubtful);
-        let has_enough_networks = clocks.len() >= limits::CLOCK_NETWORKS;
+        let has_enough_networks = clocks.len() >= CLOCK_NETWORKS;
         let is_wall_overruled = has_enough_networks && !clocks.iter().any(agrees);
         let median = clocks.get(clocks.len().saturating_sub(1) / 2);
         if let Some(median) = median

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     base::{
         limits::HISTORY_AGE,
-        model::limits::{MEMBERS, MUTED, NICK_BYTES, PEER_ID_CHARS, ROOM_NAME_BYTES, TEXT_BYTES},
+        model::limits::{NICK_BYTES, ROOM_NAME_BYTES, TEXT_BYTES},
     },
     engine::{
         api::limits::EVENT_BYTES,
@@ -18,24 +18,8 @@ use crate::{
     },
 };
 
-/// Maximum size of the file of muted peers, in bytes. Each peer takes 53.
-pub(crate) const MUTED_FILE_BYTES: u64 = 64 * 1024;
-
 /// Maximum value of `--author-rate`, in messages per second.
 pub(crate) const AUTHOR_RATE_MOST: u64 = 1000;
-
-/// An author may send a burst of `--author-rate` times this many messages. Each line of a pasted text is a
-/// message.
-pub(crate) const AUTHOR_BURST_SECONDS: u32 = 10;
-
-/// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
-/// gets a burst for each.
-pub(crate) const PACED_AUTHORS: usize = 256;
-
-/// Minimum time between two log lines about authors that exceed their rate.
-pub(crate) const AUTHOR_REPORT: Duration = Duration::from_secs(60);
-
-const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
 
 // An identify message has to fit even with the addresses for browsers. `25 * 48` is for its protocol names.
 const _: () =
@@ -83,10 +67,6 @@ pub(crate) const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_ME
 /// the message and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
-/// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
-/// 100 bytes each. An edit usually follows its message closely, so a search holds only a few.
-pub(crate) const SEARCHED_EDITS: usize = 4096;
-
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
 /// Maximum bytes of an edited text. The correction for an edit carries both this text and the message's
@@ -96,9 +76,6 @@ pub(crate) const EDIT_BYTES: usize = 3000;
 
 const _: () = assert!(EDIT_BYTES + 1024 < FRAME_SIZES[2]);
 
-/// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
-pub(crate) const QUOTE_CHARS: usize = 50;
-
 const _: () =
     assert!(ENVELOPE_BYTES >= TEXT_BYTES + NICK_BYTES + ROOM_NAME_BYTES + KEY_BYTES + SIGNATURE_BYTES + 64);
 
@@ -106,33 +83,20 @@ const _: () =
 pub(crate) const VALIDATED_PER_TURN: usize = 16;
 
 /// Maximum number of authors whose recent timestamps the replay filter remembers. Of an evicted author only
-/// the latest timestamp is kept, see [`TRACES`]. This takes at most `AUTHORS * (REPLAY_WINDOW * 8 + 120)`
-/// bytes: 1.2 MB.
+/// the latest timestamp is kept, see `TRACES` in `replay.rs`. This takes at most `AUTHORS * (REPLAY_WINDOW *
+/// 8 + 120)` bytes: 1.2 MB.
 pub(crate) const AUTHORS: usize = 1024;
 
 /// Silence after which the replay filter keeps only an author's latest timestamp. By then, the author's
 /// messages have left a history with the default settings.
 pub(crate) const AUTHOR_SILENCE: Duration = HISTORY_AGE;
 
-/// Number of latest timestamps remembered per author. A message older than all of them is stale, so this is
-/// how far gossip may reorder one author's messages.
-pub(crate) const REPLAY_WINDOW: usize = 128;
-
-/// Maximum number of authors of which only the latest timestamp is remembered, at about 27 bytes each: under
-/// 1 MB. To fill the table, an attacker needs as many keys, each with a signature that this node verifies.
-/// A router verifies 500 per second.
-pub(crate) const TRACES: usize = 32 * 1024;
-
-/// Maximum number of messages of plain rooms that are remembered by author and sequence number, at 16 bytes
-/// each: half a megabyte.
-pub(crate) const PLAIN_SEEN: usize = 32 * 1024;
-
 /// How far the first message of an unknown author may be behind this node's time. An older message counts as
 /// stale, since a replay cannot be distinguished from a new peer with a wrong clock.
 pub const STALE_AFTER: Duration = Duration::from_secs(10 * 60);
 
-/// Replaces [`STALE_AFTER`] while the table of [`TRACES`] is full, and then also limits how far the message
-/// may be ahead. Clocks that NTP sets are less than a second off. Within this time, gossipsub remembers the
+/// Replaces [`STALE_AFTER`] while the table of `TRACES` is full, and then also limits how far the message may
+/// be ahead. Clocks that NTP sets are less than a second off. Within this time, gossipsub remembers the
 /// message itself: see `SEEN_IDS`.
 pub(crate) const CLOCK_SLACK: Duration = Duration::from_secs(10);
 
@@ -144,27 +108,10 @@ pub(crate) const CLOCK_FOLLOWED: Duration = Duration::from_secs(60);
 /// [`CLOCK_RESERVE`], and peers that have followed those.
 pub(crate) const CLOCK_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Minimum number of IP networks whose neighbours can overrule this node's system clock.
-pub(crate) const CLOCK_NETWORKS: usize = 3;
-
-/// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
-pub(crate) const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
-
 /// A node stores an upper bound of its timestamps on disk, so that they still increase after a restart. This
 /// is how far ahead of its clock it sets that bound. After a power cut its messages are at most this much
 /// ahead, if it sends one before it knows the time.
 pub(crate) const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
-
-/// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
-/// continues ahead of the time by the smallest bound that its timestamps had kept to.
-pub(crate) const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
-
-/// How long the first announcement after a power cut waits to learn the time from a neighbour's announcement,
-/// or from NTP. It is longer than [`PRESENCE_INTERVAL`].
-pub(crate) const CLOCK_WAIT: Duration = Duration::from_secs(12);
-
-/// The next upper bound is persisted when the clock has come this close to the stored one.
-pub(crate) const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
 
 /// Replaces `CLOCK_RESERVE` on a node whose wall clock is behind its timestamps, so that each timestamp is
 /// just the previous one plus 1. That lasts long, since each millisecond has 65,536 timestamps.
@@ -177,15 +124,6 @@ pub(crate) const CLOCK_STEP: Duration = Duration::from_secs(60);
 /// clock that is set during boot needs two or three.
 pub(crate) const CLOCK_SAVES: u32 = 3;
 
-/// Interval between writes of the upper bound once the burst is spent. So the flash sees five small writes a
-/// day, and at most 15 whatever peers send: timestamps that exceed one of [`CLOCK_LEADS`] cost one more.
-pub(crate) const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
-
-/// Maximum size of the file that holds the upper bound, in bytes.
-pub(crate) const CLOCK_FILE_BYTES: u64 = 1024;
-
-const _: () = assert!(CLOCK_SAVE_EVERY.as_secs() < CLOCK_RESERVE.as_secs() - CLOCK_LEFT.as_secs());
-
 const _: () = assert!(CLOCK_RESERVE.as_secs() < CLOCK_AHEAD.as_secs());
 
 /// Minimum time between two presence announcements of this node in one room.
@@ -194,23 +132,13 @@ pub(crate) const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a member repeats its announcement: 30 quiet members cost a node about 5 kB a minute.
 pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
 
-/// How soon a member that has announced a backlog (messages that no other member has yet) announces itself
-/// again. Most backlogs are gone by then.
-pub(crate) const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
-
 /// How long a member that is not a neighbour may be silent before it expires. Two announcements may get lost.
 pub(crate) const MEMBER_SILENCE: Duration = Duration::from_secs(32 * 60);
-
-/// About how many members answer a new member, so that a large room does not answer with a storm.
-pub(crate) const PRESENCE_ANSWERS: usize = 16;
 
 /// Maximum random delay before a member answers a new member.
 pub const PRESENCE_DELAY: Duration = Duration::from_secs(2);
 
 const _: () = assert!(MEMBER_SILENCE.as_secs() > 3 * PRESENCE_REPEAT.as_secs());
-
-// Besides the addresses, an identify message has about 25 protocols, a key, and the peer's observed address.
-const _: () = assert!(IDENTIFY_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
 
 const _: () = assert!(EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
@@ -218,24 +146,9 @@ const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
 
-/// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
-/// been silent longest is evicted.
-pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
-
-/// The budget for the messages that wait for earlier ones, in all rooms together, is
-/// `max(ORDER_BYTES, keep_bytes / ORDER_BUDGET_DIVISOR)`, where `keep_bytes` is the value of `--keep-bytes`.
-pub(crate) const ORDER_BUDGET_DIVISOR: usize = 4;
-
-/// Minimum budget in bytes for the messages that wait: enough for one exchange that arrives in any order.
-/// Above the budget, a hole of the author with the most waiting bytes is given up.
-pub(crate) const ORDER_BYTES: usize = 3 * HISTORY_SYNC_BYTES / 2;
-
 /// How long gossip may fill a hole before neighbours are asked, and how often waiting messages are checked.
 /// Messages that take different paths overtake each other by less.
 pub(crate) const ORDER_TICK: Duration = Duration::from_millis(100);
-
-/// Minimum time between two rounds. After a burst, neighbours allow one exchange per [`HISTORY_PACE`].
-pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
 
 /// How long the first messages of a run wait for further answers, in case earlier messages exist.
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
@@ -248,31 +161,12 @@ pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 /// going, or while neighbours are still fetching.
 pub(crate) const ORDER_MAX_WAIT: Duration = Duration::from_secs(10 * 60);
 
-/// Maximum number of history entries that are scanned for one reader before other events get a turn.
-pub(crate) const FEED_SCANS_PER_TURN: usize = 4096;
-
-/// The cost of decoding an entry, as a number of scanned entries. It counts towards [`FEED_SCANS_PER_TURN`].
-pub(crate) const FEED_DECODE_COST: usize = 32;
-
-/// Maximum bytes of earlier messages that a terminal or a page gets at once, in addition to retained values.
-pub(crate) const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
-
 /// How long a publisher that wants a confirmation waits for a member that makes no progress.
 pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Maximum wait for a confirmation while messages are being acknowledged. 1 MB in the buffers of a 32 kbit/s
 /// link takes 4 minutes.
 pub(crate) const CONFIRM_PATIENCE_MOST: Duration = Duration::from_secs(5 * 60);
-
-/// How often a waiting publisher compares histories with the members that have not acknowledged its messages.
-pub(crate) const CONFIRM_RETRY_INTERVAL: Duration = HISTORY_PACE;
-
-/// How long a neighbour that sends no acknowledgements has to stay connected to count as a receiver. A peer
-/// that is there only to send leaves within half a second.
-pub(crate) const CONFIRM_MIN_CONNECTED: Duration = Duration::from_secs(1);
-
-/// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.
-pub(crate) const LAGGING_NEIGHBOURS: usize = 16;
 
 const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 
@@ -289,10 +183,6 @@ pub(crate) const CHAINED_CLIENTS: usize = MAX_CLIENTS + 32;
 /// Maximum size of a room in which the node asks the others about a lost member. In a larger room, members
 /// come and go all the time, and each would cost all others several messages.
 pub(crate) const WATCHED_MEMBERS: usize = 128;
-
-/// Mean time between the answers to a newcomer, in a large room whose members send heartbeats. A burst of
-/// answers would delay the heartbeats.
-pub(crate) const NEWCOMER_ANSWER_SPACING: Duration = Duration::from_millis(400);
 
 /// Maximum number of members of a small room. They all stay connected, so when one connection is lost, the
 /// node can afford to ask about every member that is not a neighbour.
@@ -311,30 +201,10 @@ const _: () = assert!(2 * MISSING_ANSWER_INTERVAL.as_secs() < MISSING_ANSWER_TIM
 /// is stale, and so might not reach the member.
 pub(crate) const MISSING_QUESTION_MAX_AGE: Duration = Duration::from_secs(60);
 
-/// Minimum time between two messages by which this node tells a room that its user is typing.
-pub(crate) const TYPING_SEND_INTERVAL: Duration = Duration::from_secs(3);
-
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 
-/// An envelope states the age of its run if the age implied by its timestamp is wrong by more than this.
-pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
-
 // ---- hubs and leaves ----------------------------------------------------------------------------
-
-/// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that
-/// has missed older commands, the hub searches the log.
-pub(crate) const INDEXED_COMMANDS: usize = 32 * 1024;
 
 /// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a
 /// commit.
 pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
-
-/// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
-pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
-
-/// Maximum bytes of a single record, the encoding of one message in a batch. It leaves 7 bytes of the
-/// envelope's content for the batch's own subject and `series` field.
-pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
-
-/// Bytes that an envelope needs for the time at which one of its messages was first published.
-pub(crate) const PUBLISH_TIME_BYTES: usize = 6;

@@ -33,12 +33,15 @@ use crate::{
     net::shares,
 };
 
+/// About how many members answer a new member, so that a large room does not answer with a storm.
+const PRESENCE_ANSWERS: usize = 16;
+
 /// Maximum number of departed members that get their nicknames back when they return: enough for a small room
 /// whose members all restart at once.
 const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
 
 /// Minimum time between two typing marks of a member that this node shows and forwards. It is shorter than
-/// [`limits::TYPING_SEND_INTERVAL`], since the network may move two marks closer together.
+/// `TYPING_SEND_INTERVAL`, since the network may move two marks closer together.
 const TYPING_SHOW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The members of one room, without this node.
@@ -390,7 +393,7 @@ impl Announcer {
 }
 
 /// Returns the probability with which each of `members` answers a new member, so that about
-/// [`limits::PRESENCE_ANSWERS`] do.
+/// [`PRESENCE_ANSWERS`] do.
 ///
 /// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about
 /// 544 members (`warren-bench sim`) each answer would otherwise look like a new member, which other members
@@ -399,7 +402,7 @@ pub fn answer_chance(members: usize) -> f64 {
     if members >= MEMBERS {
         return 0.0;
     }
-    (limits::PRESENCE_ANSWERS as f64 / members.max(1) as f64).min(1.0)
+    (PRESENCE_ANSWERS as f64 / members.max(1) as f64).min(1.0)
 }
 
 #[cfg(test)]

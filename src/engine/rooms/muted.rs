@@ -5,7 +5,6 @@ use std::path::Path;
 
 use libp2p::PeerId;
 
-use super::limits;
 use crate::base::{
     faults::FaultList,
     features,
@@ -18,6 +17,11 @@ use crate::base::{
     store::StateFile,
     text_input,
 };
+
+/// Maximum size of the file of muted peers, in bytes. Each peer takes 53.
+const MUTED_FILE_BYTES: u64 = 64 * 1024;
+
+const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
 
 /// The muted peers, and the file that stores them.
 #[derive(Default)]
@@ -33,7 +37,7 @@ impl Muted {
             return Muted::default();
         }
         let Some(path) = path else { return Muted::default() };
-        let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES, faults);
+        let (file, bytes) = StateFile::open(Some(path), MUTED_FILE_BYTES, faults);
         let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
         for (number, line) in damaged {
             file.set_damaged();

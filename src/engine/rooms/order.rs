@@ -27,7 +27,10 @@ mod sequence;
 mod tests;
 mod waiting;
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -51,11 +54,20 @@ use crate::{
             batch::{Appended, Batch, Origin},
             cursor::{Author, author_of},
             dating::Steady,
+            limits::MEMBERS,
             spans::Spans,
         },
     },
     engine::api::start_point::MessageInfo,
 };
+
+/// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
+/// been silent longest is evicted.
+const ORDER_AUTHORS: usize = MEMBERS;
+
+/// Minimum time between two rounds. After a burst, neighbours allow one exchange in each
+/// [`limits::HISTORY_PACE`].
+const ORDER_PACE: Duration = limits::HISTORY_PACE;
 
 /// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these
 /// returns, the messages that it wrote meanwhile count as a gap.
@@ -120,7 +132,7 @@ impl Order {
         if !self.sequences.contains_key(&key) {
             let is_silent = |sequence: &Sequence| now > sequence.waits_since + limits::AUTHOR_SILENCE;
             let silent_count = self.sequences.values().filter(|sequence| is_silent(sequence)).count();
-            if self.sequences.len() >= limits::ORDER_AUTHORS || silent_count > ORDER_SILENT_AUTHORS {
+            if self.sequences.len() >= ORDER_AUTHORS || silent_count > ORDER_SILENT_AUTHORS {
                 self.evict(now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(batch.author, now)));
@@ -323,14 +335,14 @@ impl Order {
                 self.round = Some(round);
             }
         }
-        let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
+        let tick = if neighbours.peers.is_empty() { ORDER_PACE } else { limits::ORDER_TICK };
         self.next_check = (self.held_bytes > 0).then_some(now + tick);
         if self.round.is_some() || neighbours.peers.is_empty() || now < self.next_round {
             return None;
         }
         let question = self.next_question(neighbours, now)?;
         self.round = Some(Round::new(question.peers.clone(), now));
-        self.next_round = now + limits::ORDER_PACE;
+        self.next_round = now + ORDER_PACE;
         Some(question)
     }
 
@@ -396,7 +408,7 @@ impl Order {
     /// Borrows the sequences and their shared state separately.
     fn split(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, SharedState<'_>) {
         let Order { sequences, ledger, listening, ready, is_settled, .. } = self;
-        let is_crowded = sequences.len() >= limits::ORDER_AUTHORS;
+        let is_crowded = sequences.len() >= ORDER_AUTHORS;
         (sequences, SharedState { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 

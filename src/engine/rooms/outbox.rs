@@ -54,7 +54,7 @@ const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 /// The unconfirmed chat messages of all rooms, and the file that stores them.
 pub(super) struct Outbox {
     /// One queue of messages for each room.
-    pub(super) trays: Vec<RoomQueue>,
+    pub(super) queues: Vec<RoomQueue>,
     pub(super) file: StateFile,
     /// What the file contains, which decides whether a change can be appended.
     contents: file::Contents,
@@ -149,7 +149,7 @@ impl Outbox {
         let (file, bytes) = StateFile::open(path, FILE_BYTES, faults);
         let (failure_sender, failure_receiver) = async_channel::bounded(1);
         let mut outbox = Outbox {
-            trays: Vec::new(),
+            queues: Vec::new(),
             file,
             contents: file::Contents::default(),
             failure_sender,
@@ -178,13 +178,13 @@ impl Outbox {
 
     /// Decodes the file, and puts its messages before those in memory.
     fn read(&mut self, bytes: &[u8]) {
-        let trays_in_memory = std::mem::take(&mut self.trays);
+        let queues_in_memory = std::mem::take(&mut self.queues);
         let (messages, is_intact) = self.contents.decode(bytes, &self.key);
         for (to, unsent) in messages {
-            self.tray(to).messages.push(unsent);
+            self.queue(to).messages.push(unsent);
         }
-        for tray in trays_in_memory {
-            self.tray(tray.to).messages.extend(tray.messages);
+        for queue in queues_in_memory {
+            self.queue(queue.to).messages.extend(queue.messages);
         }
         if !is_intact {
             self.file.set_damaged();
@@ -192,11 +192,11 @@ impl Outbox {
     }
 
     /// Returns the queue for a room, and creates it if necessary.
-    pub(super) fn tray(&mut self, to: Destination) -> &mut RoomQueue {
-        let at = self.trays.iter().position(|tray| tray.to.allows(&to)).unwrap_or(self.trays.len());
-        match self.trays.get_mut(at) {
-            Some(tray) => tray.to = to,
-            None => self.trays.push(RoomQueue {
+    pub(super) fn queue(&mut self, to: Destination) -> &mut RoomQueue {
+        let at = self.queues.iter().position(|queue| queue.to.allows(&to)).unwrap_or(self.queues.len());
+        match self.queues.get_mut(at) {
+            Some(queue) => queue.to = to,
+            None => self.queues.push(RoomQueue {
                 to,
                 messages: Vec::new(),
                 reason: None,
@@ -206,21 +206,21 @@ impl Outbox {
                 questions_asked: 0,
             }),
         }
-        &mut self.trays[at]
+        &mut self.queues[at]
     }
 
     /// Returns the queue of the message with this ID, and the message's index in that queue.
     pub(super) fn find(&mut self, id: u64) -> Option<(&mut RoomQueue, usize)> {
-        self.trays
+        self.queues
             .iter_mut()
-            .find_map(|tray| tray.messages.iter().position(|unsent| unsent.id == id).map(|at| (tray, at)))
+            .find_map(|queue| queue.messages.iter().position(|unsent| unsent.id == id).map(|at| (queue, at)))
     }
 
     /// Whether another message with this content fits into the outbox.
     pub(super) fn has_space_for(&self, content: &Content) -> bool {
         let mut count = 1;
         let mut bytes = content.size();
-        for unsent in self.trays.iter().flat_map(|tray| &tray.messages) {
+        for unsent in self.queues.iter().flat_map(|queue| &queue.messages) {
             count += 1;
             bytes += unsent.content.size() + unsent.corrected_envelope.len();
         }
@@ -232,7 +232,7 @@ impl Outbox {
         if !self.file.is_on_disk() {
             return;
         }
-        let Some(bytes) = self.contents.encode_changes(&mut self.trays, &self.key) else {
+        let Some(bytes) = self.contents.encode_changes(&mut self.queues, &self.key) else {
             return self.rewrite();
         };
         let failures = self.failure_sender.clone();
@@ -248,7 +248,7 @@ impl Outbox {
     /// Starts rewriting the whole file, which also erases any text that the user has withdrawn.
     pub(super) fn rewrite(&mut self) {
         if self.file.is_on_disk() {
-            self.file.write(self.contents.encode(&mut self.trays, &self.key));
+            self.file.write(self.contents.encode(&mut self.queues, &self.key));
         }
     }
 
@@ -284,7 +284,7 @@ impl Outbox {
 
     /// Marks a message as stored once the pending writes have succeeded.
     pub(super) fn note_when_stored(&mut self, id: u64) {
-        if let Some(is_stored) = self.find(id).map(|(tray, at)| tray.messages[at].is_stored.clone()) {
+        if let Some(is_stored) = self.find(id).map(|(queue, at)| queue.messages[at].is_stored.clone()) {
             self.file
                 .when_written(Box::new(move |failure| is_stored.store(failure.is_none(), Ordering::Relaxed)));
         }
@@ -294,21 +294,21 @@ impl Outbox {
     /// cancelled, because the disk fails and a restart would load the message again.
     pub(super) fn check_disk_failure(&mut self, now: Instant) -> bool {
         self.disk_retry_at =
-            (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
+            (!self.queues.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
         if self.disk_retry_at.is_none() {
             return false;
         }
         let Some(id) = self.current else { return false };
-        self.find(id).is_some_and(|(tray, at)| tray.messages[at].is_in_file())
+        self.find(id).is_some_and(|(queue, at)| queue.messages[at].is_in_file())
     }
 
     /// Whether the current message may be sent in this envelope. If the envelope is not stored yet, this
     /// starts storing it.
     pub(super) fn ensure_stored(&mut self, envelope: &[u8]) -> bool {
-        if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
-            && tray.messages[at].envelope != envelope
+        if let Some((queue, at)) = self.current.and_then(|id| self.find(id))
+            && queue.messages[at].envelope != envelope
         {
-            tray.messages[at].set_envelope(envelope);
+            queue.messages[at].set_envelope(envelope);
             self.save();
             self.writing = self.file.is_on_disk().then(|| self.file.written());
         }
@@ -334,19 +334,19 @@ impl Outbox {
     /// pause.
     pub(super) fn cancel_current(&mut self, now: Instant) {
         self.writing = None;
-        if let Some((tray, at)) = self.current.take().and_then(|id| self.find(id)) {
-            tray.paused_until = Some(now + limits::RETRY);
-            if !tray.messages[at].envelope.is_empty() {
-                tray.messages[at].set_envelope(&[]);
+        if let Some((queue, at)) = self.current.take().and_then(|id| self.find(id)) {
+            queue.paused_until = Some(now + limits::RETRY);
+            if !queue.messages[at].envelope.is_empty() {
+                queue.messages[at].set_envelope(&[]);
                 self.save();
             }
         }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.trays
+        self.queues
             .iter()
-            .flat_map(|tray| [tray.paused_until, tray.next_question_at])
+            .flat_map(|queue| [queue.paused_until, queue.next_question_at])
             .chain([self.disk_retry_at])
             .flatten()
             .min()

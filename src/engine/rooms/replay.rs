@@ -22,6 +22,19 @@ use self::traces::{HashedMap, Traces};
 use super::limits;
 use crate::{base::model::Timestamp, net::shares};
 
+/// Number of latest timestamps remembered per author. A message older than all of them is stale, so this is
+/// how far gossip may reorder one author's messages.
+const REPLAY_WINDOW: usize = 128;
+
+/// Maximum number of authors of which only the latest timestamp is remembered, at about 27 bytes each: under
+/// 1 MB. To fill the table, an attacker needs as many keys, each with a signature that this node verifies.
+/// A router verifies 500 per second.
+const TRACES: usize = 32 * 1024;
+
+/// Maximum number of messages of plain rooms that are remembered by author and sequence number, at 16 bytes
+/// each: half a megabyte.
+const PLAIN_SEEN: usize = 32 * 1024;
+
 /// Minimum time between two searches for silent authors, since each search visits all authors.
 const AUTHOR_SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
@@ -31,7 +44,7 @@ const AUTHOR_SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const PROOF_TOLERANCE: Duration = Duration::from_secs(2 * 60);
 
 /// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
-/// its goodbyes. They count towards the [`limits::REPLAY_WINDOW`].
+/// its goodbyes. They count towards the [`REPLAY_WINDOW`].
 const TIMESTAMPS_KEPT_ON_PROOF: usize = 32;
 
 /// The result of the filter for a message.
@@ -74,7 +87,7 @@ pub(crate) struct Replay {
 /// number instead of a time.
 ///
 /// Some programs count that number up, and others draw it at random. So this filter can only remember the
-/// latest [`limits::PLAIN_SEEN`] messages, and an attacker that sends as many others can replay a message.
+/// latest [`PLAIN_SEEN`] messages, and an attacker that sends as many others can replay a message.
 #[derive(Default)]
 pub(crate) struct Seen {
     /// The index of each message in the order of arrival, by author and sequence number.
@@ -89,7 +102,7 @@ impl Seen {
         if self.known.get(&(author, number)).is_some() {
             return false;
         }
-        if self.known.len() >= limits::PLAIN_SEEN {
+        if self.known.len() >= PLAIN_SEEN {
             self.known.drop_lowest();
         }
         self.message_count += 1;
@@ -125,7 +138,7 @@ struct Proof {
 
 impl Default for Replay {
     fn default() -> Self {
-        Self::new(limits::AUTHORS, limits::TRACES)
+        Self::new(limits::AUTHORS, TRACES)
     }
 }
 
@@ -302,7 +315,7 @@ impl Window {
         };
         self.seen.insert(at, time);
         self.ceiling = self.ceiling.max(time.ahead(limits::CLOCK_AHEAD));
-        if self.seen.len() > limits::REPLAY_WINDOW
+        if self.seen.len() > REPLAY_WINDOW
             && let Some(evicted) = self.seen.pop_front()
         {
             self.floor = self.floor.max(evicted);

@@ -34,8 +34,8 @@ pub(super) struct Payloads {
     pub(super) waker: Waker,
 }
 
-/// A pending request for a large payload. It yields the large payload, and its encoded reference if the node
-/// has just stored it.
+/// A pending request for a large payload. It yields the payload, and its encoded reference if the node has
+/// just stored it.
 pub(super) type Request = BoxFuture<'static, Result<(LargePayload, Vec<u8>), Refusal>>;
 
 /// A large payload that is being sent to a client. All other output waits behind it.

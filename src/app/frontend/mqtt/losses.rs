@@ -19,7 +19,7 @@ pub(super) enum Loss {
     Evicted,
     QueueFull,
     TooLarge,
-    /// No member has provided the message's large payload, which is fetched separately.
+    /// No member has provided the message's large payload.
     NoPayload,
     /// The message is missing from the room, and could not be fetched from any member.
     Gap,

@@ -31,7 +31,7 @@ pub(super) struct Outbox {
     unanswered_batches: usize,
     /// The sum of [`Batch::cost`] over all batches.
     bytes: usize,
-    /// The numbers of the envelopes that the node has failed to store in this turn (one poll of the server).
+    /// The numbers of the envelopes that the node has failed to store in this turn.
     pub(super) unstored_envelopes: Vec<u32>,
     /// Envelopes that are in the journal, and that the next commit marks as no longer needed.
     pub(super) settled: Vec<Position>,

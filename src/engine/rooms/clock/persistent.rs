@@ -22,6 +22,10 @@ use crate::{
     engine::rooms::{Settings, envelope::Header, limits},
 };
 
+/// How long the first announcement after a power cut waits to learn the time from a neighbour's announcement,
+/// or from NTP. It is longer than [`limits::PRESENCE_INTERVAL`].
+const CLOCK_WAIT: Duration = Duration::from_secs(12);
+
 /// Maximum random offset of the first timestamp after a start at which the system clock is unusable.
 ///
 /// The node numbers its messages from 0 after each start, and that timestamp is the ID of the numbering.
@@ -121,7 +125,7 @@ impl PersistentClock {
     /// confirm the time. The wait begins with the first call.
     pub(crate) fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
         self.clock.check_step(self.clocks().0, now);
-        let until = *self.waits_until.get_or_insert(now + limits::CLOCK_WAIT);
+        let until = *self.waits_until.get_or_insert(now + CLOCK_WAIT);
         (self.clock.is_unsure() && now < until).then_some(until)
     }
 
@@ -253,8 +257,8 @@ impl PersistentClock {
         }
     }
 
-    /// Writes a bound that leaves room only for the goodbyes, the messages with which the node leaves its
-    /// rooms, and waits for the write. Nothing is written later.
+    /// Writes a bound that leaves room only for the goodbyes, and waits for the write. Nothing is written
+    /// later.
     pub(crate) fn end(&mut self) {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });

@@ -31,6 +31,22 @@ use crate::{
     engine::rooms::limits,
 };
 
+/// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
+/// continues ahead of the time by the smallest bound that its timestamps had kept to.
+const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), limits::CLOCK_FOLLOWED];
+
+/// The next upper bound is persisted when the clock has come this close to the stored one.
+const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
+
+/// Interval between writes of the upper bound once the burst is spent. So the flash sees five small writes a
+/// day, and at most 15 whatever peers send: timestamps that exceed one of [`CLOCK_LEADS`] cost one more.
+const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
+
+const _: () = assert!(CLOCK_SAVE_EVERY.as_secs() < limits::CLOCK_RESERVE.as_secs() - CLOCK_LEFT.as_secs());
+
+/// Maximum size of the file that holds the upper bound, in bytes.
+const CLOCK_FILE_BYTES: u64 = 1024;
+
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren clock 1";
 
@@ -73,7 +89,7 @@ impl Lead {
     /// clock is implausible.
     pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
         let max_ahead =
-            limits::CLOCK_LEADS.into_iter().find(|max_ahead| latest.ms() <= wall.ahead(*max_ahead).ms())?;
+            CLOCK_LEADS.into_iter().find(|max_ahead| latest.ms() <= wall.ahead(*max_ahead).ms())?;
         wall.is_plausible().then_some(Lead { since: wall, max_ahead })
     }
 }
@@ -120,7 +136,7 @@ impl UpperBound {
     ) -> Option<Renewal> {
         let old = self.persisted;
         let until = self.next_bound(latest, time);
-        let margin = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
+        let margin = if self.is_counting(latest) { Duration::ZERO } else { CLOCK_LEFT };
         // The clock may have been set back by days.
         let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
         let is_nearly_used_up = latest.ahead(margin) >= old.until;
@@ -168,12 +184,11 @@ impl UpperBound {
     /// must not be able to wear out the flash.
     fn try_spend_write(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.writes_refilled_at);
-        let elapsed_periods = elapsed.as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
+        let elapsed_periods = elapsed.as_secs() / CLOCK_SAVE_EVERY.as_secs();
         let earned = u32::try_from(elapsed_periods).unwrap_or(u32::MAX);
         let writes_left = self.writes_left.saturating_add(earned).min(limits::CLOCK_SAVES);
         // The rest of a period counts towards the next write, unless the budget is full.
-        let last_period_end =
-            self.writes_refilled_at + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
+        let last_period_end = self.writes_refilled_at + CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
         self.writes_refilled_at = if writes_left == limits::CLOCK_SAVES { now } else { last_period_end };
         self.writes_left = writes_left.saturating_sub(1);
         writes_left > 0
@@ -183,7 +198,7 @@ impl UpperBound {
 /// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since
 /// that was written.
 pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> (StateFile, Option<(Bound, bool)>) {
-    let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES, faults);
+    let (file, bytes) = StateFile::open_cache(path, CLOCK_FILE_BYTES, faults);
     let bytes = bytes.unwrap_or_default();
     let persisted = from_text(&String::from_utf8_lossy(&bytes), &boot_id());
     if persisted.is_none() && !bytes.is_empty() {
@@ -199,7 +214,7 @@ pub(super) fn encode(bound: Bound) -> Vec<u8> {
 
 /// Returns the kernel's boot ID, or an empty string where there is no `/proc`.
 fn boot_id() -> String {
-    let id = store::read(Path::new("/proc/sys/kernel/random/boot_id"), limits::CLOCK_FILE_BYTES);
+    let id = store::read(Path::new("/proc/sys/kernel/random/boot_id"), CLOCK_FILE_BYTES);
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 

@@ -26,8 +26,8 @@ pub(crate) struct Listening {
     pub(crate) start: Steady,
     /// Messages from before this time are fetched only as history, or if their absence would be a loss.
     pub(crate) horizon: Steady,
-    /// The ledger, which records the arrived messages of each run, forgets old runs. A message that was
-    /// written up to this time may have arrived even if the ledger does not list it.
+    /// The ledger forgets old runs. A message that was written up to this time may have arrived even if the
+    /// ledger does not list it.
     pub(crate) forgotten_until: Steady,
     /// This node's own ID. Its earlier runs had ended before it joined the room.
     pub(crate) local: Option<PeerId>,

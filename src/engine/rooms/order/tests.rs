@@ -98,7 +98,7 @@ impl Test {
 
     /// Both neighbours say that they have nothing more. The author may be unable to.
     fn answer(&mut self, has_author: bool) {
-        self.wait(limits::ORDER_PACE);
+        self.wait(ORDER_PACE);
         let began = self.asked.take().expect("a round");
         self.order.on_answer(&self.author, began, has_author, self.now);
         self.order.on_answer(&self.other, began, true, self.now);
@@ -228,10 +228,10 @@ fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() 
 fn messages_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() {
     let mut test = Test::new();
     test.say(START - 9, &[1]);
-    test.wait(limits::ORDER_PACE);
+    test.wait(ORDER_PACE);
     test.say(START - 9, &[3]);
     test.answer(false);
-    test.wait(limits::ORDER_PACE);
+    test.wait(ORDER_PACE);
     test.order.on_fetching();
     test.answer(false);
     test.say(START - 9, &[2]);
@@ -278,7 +278,7 @@ fn a_hole_of_a_far_author_is_waited_for_while_a_neighbour_asks_it() {
         assert!(test.order.awaits_neighbour(&|peer| *peer == test.author));
         test.wait(2 * limits::ORDER_PATIENCE);
         test.answer(false);
-        test.wait(limits::ORDER_PACE);
+        test.wait(ORDER_PACE);
         test.order.on_neighbour_awaits_author();
         test.answer(false);
         assert_eq!(test.appended(), expected);
@@ -406,12 +406,12 @@ fn made_up_authors_neither_fill_the_memory_nor_cause_a_gap() {
     let mut test = Test::settled();
     let honest = test.author;
     test.say(START + 1, &[0]);
-    for _ in 0..2 * limits::ORDER_AUTHORS {
+    for _ in 0..2 * ORDER_AUTHORS {
         test.now += Duration::from_millis(1);
         test.author = PeerId::random();
         test.say(START + 50, &[0]);
     }
-    assert_eq!(test.order.sequences.len(), limits::ORDER_AUTHORS);
+    assert_eq!(test.order.sequences.len(), ORDER_AUTHORS);
     test.appended();
     test.author = honest;
     test.say(START + 1, &[1]);

@@ -46,11 +46,11 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Encodes the whole file.
-    pub(super) fn encode(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Vec<u8> {
-        seal_changed(trays, key);
+    pub(super) fn encode(&mut self, queues: &mut [RoomQueue], key: &Keypair) -> Vec<u8> {
+        seal_changed(queues, key);
         let mut bytes = FIRST_LINE.to_vec();
         let mut ids = FlatSet::default();
-        for unsent in trays.iter().flat_map(|tray| &tray.messages) {
+        for unsent in queues.iter().flat_map(|queue| &queue.messages) {
             push_record(&mut bytes, &unsent.record);
             ids.insert(unsent.id);
         }
@@ -60,14 +60,14 @@ impl Contents {
 
     /// Returns the bytes to append, or `None` if the whole file has to be written: its length is unknown, or
     /// it would grow to more than twice the size of the current records.
-    pub(super) fn encode_changes(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
-        let (mut bytes, changed_count) = seal_changed(trays, key);
+    pub(super) fn encode_changes(&mut self, queues: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
+        let (mut bytes, changed_count) = seal_changed(queues, key);
         // The loop takes out the IDs of the messages that still exist, which leaves those of the removed
         // ones.
         let mut removed_ids = std::mem::take(&mut self.ids);
         let mut new_count = 0;
         let mut live_bytes = 0;
-        for unsent in trays.iter().flat_map(|tray| &tray.messages) {
+        for unsent in queues.iter().flat_map(|queue| &queue.messages) {
             let was_in_file = removed_ids.remove(&unsent.id);
             if !was_in_file {
                 new_count += 1;
@@ -114,10 +114,10 @@ impl Contents {
 
 /// Encodes and encrypts each message that is new or has changed, which its empty `record` shows. Returns the
 /// new records in the file's format, and their number.
-fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
+fn seal_changed(queues: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut count = 0;
-    for RoomQueue { to, messages, .. } in trays {
+    for RoomQueue { to, messages, .. } in queues {
         for unsent in messages.iter_mut().filter(|unsent| unsent.record.is_empty()) {
             // Encryption fails only for a key that cannot be exported, and this key is stored in a file.
             unsent.record = encode_message(to, unsent, key).unwrap_or_default();
@@ -227,9 +227,9 @@ mod tests {
     /// of these stages.
     fn written(count: usize) -> [usize; 3] {
         let key = &Keypair::generate_ed25519();
-        let Outbox { trays, contents, .. } = &mut {
+        let Outbox { queues, contents, .. } = &mut {
             let mut outbox = Outbox::open(None, key, &Default::default());
-            outbox.tray(Destination {
+            outbox.queue(Destination {
                 room: "den".parse().expect("a room"),
                 is_private: false,
                 meeting_point: None,
@@ -244,10 +244,10 @@ mod tests {
         let (mut file, mut total) = (Vec::new(), 0);
         let totals = stages.map(|change| {
             for at in 0..count {
-                change(&mut trays[0].messages, at);
-                let bytes = contents.encode_changes(trays, key).unwrap_or_else(|| {
+                change(&mut queues[0].messages, at);
+                let bytes = contents.encode_changes(queues, key).unwrap_or_else(|| {
                     file.clear();
-                    contents.encode(trays, key)
+                    contents.encode(queues, key)
                 });
                 total += bytes.len();
                 file.extend(bytes);
@@ -258,7 +258,7 @@ mod tests {
                             && read
                                 .iter()
                                 .map(|(_, unsent)| &unsent.record)
-                                .eq(trays[0].messages.iter().map(|unsent| &unsent.record))
+                                .eq(queues[0].messages.iter().map(|unsent| &unsent.record))
                     );
                 }
             }

@@ -10,7 +10,7 @@ use crate::{
 /// Reads the input as the file, and as a record behind its encryption, which a fuzzer could not pass.
 pub(crate) fn record(input: &[u8]) -> bool {
     let key = &key(1);
-    assert!(Contents::default().decode(input, key).0.is_empty(), "a line that nobody has sealed");
+    assert!(Contents::default().decode(input, key).0.is_empty(), "a message that nobody has sealed");
     round_trip(input, &|record| {
         let (mut outbox, mut bytes) =
             (Outbox::open(None, key, &Default::default()), Contents::default().encode(&mut [], key));
@@ -18,10 +18,10 @@ pub(crate) fn record(input: &[u8]) -> bool {
         write_varint(&mut bytes, record.len() as u64);
         bytes.extend(record);
         let (to, unsent) = outbox.contents.decode(&bytes, key).0.pop()?;
-        outbox.tray(to).messages.push(unsent);
-        outbox.trays[0].messages[0].record.clear();
-        outbox.contents.encode(&mut outbox.trays, key);
-        sealed::open(key, &outbox.trays[0].messages[0].record)
+        outbox.queue(to).messages.push(unsent);
+        outbox.queues[0].messages[0].record.clear();
+        outbox.contents.encode(&mut outbox.queues, key);
+        sealed::open(key, &outbox.queues[0].messages[0].record)
     })
 }
 

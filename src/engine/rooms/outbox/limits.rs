@@ -14,13 +14,6 @@ pub(crate) const RETRY: Duration = Duration::from_secs(2);
 /// enough.
 pub(crate) const FIRST_QUESTION_DELAY: Duration = Duration::from_millis(300);
 
-/// How many times the interval between questions doubles while no receipt arrives. It reaches five minutes.
-pub(crate) const QUESTION_BACKOFF_DOUBLINGS: u32 = 10;
-
-/// Number of questions without a receipt after which the user is notified, which is about 9 s after the
-/// message.
-pub(crate) const QUESTIONS_BEFORE_WARNING: u32 = 5;
-
 /// Rate limit for questions. Each is an exchange of histories. Questions use half the rate of exchanges that
 /// a neighbour allows, which leaves the rest for fetching missed messages.
 pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_OWNER.saturating_mul(2) };

@@ -37,7 +37,7 @@ fn a_message_is_fresh_once() {
 #[test]
 fn a_message_below_the_window_is_stale_for_ever() {
     let (mut replay, ada) = (Replay::default(), PeerId::random());
-    for i in 0..=limits::REPLAY_WINDOW as u64 {
+    for i in 0..=REPLAY_WINDOW as u64 {
         assert_eq!(at_noon(&mut replay, ada, NOON + i, false), Freshness::Fresh);
     }
     assert_eq!(at_noon(&mut replay, ada, NOON, false), Freshness::Stale);
@@ -56,7 +56,7 @@ fn an_unknown_author_from_long_ago_is_stale() {
 fn an_author_with_a_corrected_clock_is_accepted_from_itself() {
     let (mut replay, ada, future) = (Replay::default(), PeerId::random(), 2 * NOON);
     let mut check = |time, is_live| at_noon(&mut replay, ada, time, is_live);
-    for i in 0..=limits::REPLAY_WINDOW as u64 {
+    for i in 0..=REPLAY_WINDOW as u64 {
         assert_eq!(check(future + i, i == 0), Freshness::Fresh);
     }
     assert_eq!(check(NOON, false), Freshness::Stale, "any peer may forward old messages");
@@ -124,13 +124,13 @@ fn messages_from_the_future_silence_nobody() {
 fn numbers_are_remembered_for_a_while() {
     let (mut seen, ada) = (Seen::default(), PeerId::random());
     assert!(seen.insert(ada, 7) && !seen.insert(ada, 7));
-    for number in 100..100 + limits::PLAIN_SEEN as u64 * 7 / 8 {
+    for number in 100..100 + PLAIN_SEEN as u64 * 7 / 8 {
         assert!(seen.insert(ada, number));
     }
     assert!(!seen.insert(ada, 7));
-    for number in 0..limits::PLAIN_SEEN as u64 {
+    for number in 0..PLAIN_SEEN as u64 {
         seen.insert(PeerId::random(), number);
-        assert!(seen.known.len() <= limits::PLAIN_SEEN);
+        assert!(seen.known.len() <= PLAIN_SEEN);
     }
     assert!(seen.insert(ada, 7), "forgotten by now");
 }

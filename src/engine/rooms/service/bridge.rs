@@ -116,7 +116,7 @@ impl FarEnd {
         }
     }
 
-    /// Returns the subject of a gap, the message that stands for lost messages of the far end.
+    /// Returns the subject of the gap that stands for lost messages of the far end.
     pub(crate) fn gap_subject(&self) -> String {
         let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
         format!("{scope}/{}", leaf::GAP)

@@ -155,14 +155,15 @@ impl Rooms {
         self.sending.send_typing(room, &mut self.shared, cx)
     }
 
-    /// Answers when the neighbours in a room have the latest `messages` of this node, or are known not to.
+    /// Answers when the neighbours in a room have the latest `count` messages of this node, or are known not
+    /// to.
     pub(crate) fn confirm(
         &mut self,
         room: Option<Room>,
-        messages: u32,
+        count: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        self.confirmations.confirm(room, messages, answer, &self.sending, &self.shared);
+        self.confirmations.confirm(room, count, answer, &self.sending, &self.shared);
     }
 
     /// Lists the messages that wait in the outbox because no other member has them yet, room by room.

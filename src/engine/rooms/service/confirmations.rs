@@ -26,6 +26,9 @@ use crate::{
     },
 };
 
+/// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.
+const LAGGING_NEIGHBOURS: usize = 16;
+
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
@@ -34,7 +37,7 @@ pub(super) struct Confirmations {
     /// messages.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
-    /// The lagging neighbours, at most [`limits::LAGGING_NEIGHBOURS`] for each joined room.
+    /// The lagging neighbours, at most [`LAGGING_NEIGHBOURS`] for each joined room.
     lagging: Vec<Lagging>,
 }
 
@@ -74,11 +77,12 @@ enum State {
 }
 
 impl Confirmations {
-    /// Answers when the neighbours in a room have the latest `messages` of this node, or are known not to.
+    /// Answers when the neighbours in a room have the latest `count` messages of this node, or are known not
+    /// to.
     pub(super) fn confirm(
         &mut self,
         room: Option<Room>,
-        messages: u32,
+        count: u32,
         answer: Sender<Result<Answer, Refusal>>,
         sending: &Sending,
         shared: &Shared,
@@ -86,13 +90,13 @@ impl Confirmations {
         match shared.membership.resolve_room(room) {
             Ok(room) => {
                 let next_number = sending.next_place(&room);
-                let first_message = next_number.number.saturating_sub(messages);
+                let first_message = next_number.number.saturating_sub(count);
                 let deadline = shared.clocks.now() + DELIVERY;
                 let confirmation = Confirmation { room, first_message, answer, deadline };
                 if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
                     let span = Span {
-                        first: next_number.before(messages),
+                        first: next_number.before(count),
                         messages: next_number.number - first_message,
                     };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
@@ -119,7 +123,7 @@ impl Confirmations {
                 unfinished.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.dropped_since);
             // If the room has reached its limit of lagging neighbours, forget the oldest.
             let mut indices_in_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
-            if let Some(oldest) = indices_in_room.nth_back(limits::LAGGING_NEIGHBOURS - 1) {
+            if let Some(oldest) = indices_in_room.nth_back(LAGGING_NEIGHBOURS - 1) {
                 self.lagging.remove(oldest);
             }
             let room = room.clone();
@@ -235,7 +239,7 @@ impl Confirmations {
                     let has_dropped =
                         shared.log.extent(room).whole_since_ms > Some(lagging.dropped_since.ms());
                     if has_dropped && lagging.state != State::Stalled {
-                        "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
+                        "it is far behind, and the history no longer has all recent messages; raise --keep-bytes"
                     } else {
                         "it stands still or is far behind, and fetches them later if a member still has them"
                     }
@@ -246,7 +250,7 @@ impl Confirmations {
             let peer = lagging.peer;
             let nick = shared.membership.nick_of(&lagging.peer);
             let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
-            let sentence = format!("some lines have not reached {name} ({peer}): {why}");
+            let sentence = format!("some messages have not reached {name} ({peer}): {why}");
             if verdict.is_some() {
                 verdict = Some(Err(Refusal::Undelivered(sentence)));
             }

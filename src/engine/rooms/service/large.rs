@@ -43,7 +43,7 @@ pub(crate) struct Reference {
 /// The author and the timestamp of a message that may refer to a large payload.
 pub(crate) type Referrer = (Author, Timestamp);
 
-/// The message that refers to a large payload, and so is the reason for keeping that large payload.
+/// The message that refers to a large payload, and so is the reason for keeping it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The hash of the subject if the value is retained, or else 0.

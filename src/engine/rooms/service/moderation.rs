@@ -55,27 +55,27 @@ impl Moderation {
         self.authors.denies(author)
     }
 
-    /// Counts a new envelope with `messages` messages against its author's rate limit. Returns whether they
-    /// are within the limit.
-    pub(super) fn admit_within_rate(&mut self, author: &PeerId, messages: u32, now: Instant) -> bool {
-        let is_within_rate = self.authors.try_charge(author, messages, now);
-        if !is_within_rate && let Some(count) = self.authors.count_excess(messages, now) {
+    /// Counts a new envelope with `message_count` messages against its author's rate limit. Returns whether
+    /// they are within the limit.
+    pub(super) fn admit_within_rate(&mut self, author: &PeerId, message_count: u32, now: Instant) -> bool {
+        let is_within_rate = self.authors.try_charge(author, message_count, now);
+        if !is_within_rate && let Some(count) = self.authors.count_excess(message_count, now) {
             logs::warn!("ignored {count} messages above --author-rate, the last one of {author}");
         }
         is_within_rate
     }
 
-    /// Like [`Self::admit_within_rate`], for an envelope from a neighbour's history. `time_and_messages` has
+    /// Like [`Self::admit_within_rate`], for an envelope from a neighbour's history. `time_and_count` has
     /// its timestamp and its number of messages. `author_rates` counts what each author has sent within the
     /// comparison of histories that started at `began`. See [`Authors::try_charge_fetched`].
     pub(super) fn admit_fetched(
         &self,
         author: &PeerId,
-        time_and_messages: (Timestamp, u32),
+        time_and_count: (Timestamp, u32),
         author_rates: &mut AuthorRates,
         began: Instant,
     ) -> bool {
-        self.authors.try_charge_fetched(author, time_and_messages, author_rates, began)
+        self.authors.try_charge_fetched(author, time_and_count, author_rates, began)
     }
 
     pub(super) fn is_muted(&self, peer: &PeerId) -> bool {

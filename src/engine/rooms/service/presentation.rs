@@ -13,12 +13,12 @@ use crate::{
     },
     engine::{
         api::Earlier,
-        rooms::{
-            history::{Entry, limits::QUERY_ENTRIES},
-            limits,
-        },
+        rooms::history::{Entry, limits::QUERY_ENTRIES},
     },
 };
+
+/// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
+const QUOTE_CHARS: usize = 50;
 
 /// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message.
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
@@ -99,11 +99,11 @@ pub(super) fn messages_of(
 
 /// Returns an excerpt of a message, if the message is in memory. `reply` is the timestamp of the message that
 /// quotes it.
-fn quote(room: &Room, message: MessageRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
+fn quote(room: &Room, quoted: MessageRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
     let history = shared.log.history();
     let mut nearby_entries =
-        history.entries(room, Timestamp::from_ms(message.time_ms.min(Timestamp::END.ms())));
-    if message.time_ms == 0 {
+        history.entries(room, Timestamp::from_ms(quoted.time_ms.min(Timestamp::END.ms())));
+    if quoted.time_ms == 0 {
         // The reference has no time, so the iterator starts at the oldest entry. Skip ahead to the last
         // `QUERY_ENTRIES` entries before the reply.
         let entries_before_reply = nearby_entries.len() - history.entries(room, reply).len();
@@ -112,8 +112,8 @@ fn quote(room: &Room, message: MessageRef, reply: Timestamp, shared: &Shared) ->
         }
     }
     let is_candidate = |entry: &&Entry| {
-        let fits_time = message.time_ms == 0 || message.time_ms == entry.shown_ms();
-        entry.is_chat() && may_contain_message(entry, &message.id) && fits_time
+        let fits_time = quoted.time_ms == 0 || quoted.time_ms == entry.shown_ms();
+        entry.is_chat() && may_contain_message(entry, &quoted.id) && fits_time
     };
     nearby_entries.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
         let mut batch =
@@ -125,7 +125,7 @@ fn quote(room: &Room, message: MessageRef, reply: Timestamp, shared: &Shared) ->
         present(room, &mut batch, shared);
         let mut found = None;
         batch.message?.unpack(&mut |other| {
-            if other.id == message.id {
+            if other.id == quoted.id {
                 found = Some(excerpt(other));
             }
         });
@@ -157,8 +157,7 @@ pub(super) fn may_contain_message(entry: &Entry, id: &MessageId) -> bool {
 /// Shortens a message to the beginning of its first message.
 fn excerpt(message: &Message) -> Message {
     let full_text = message.words();
-    let mut text: String =
-        full_text.lines().next().unwrap_or_default().chars().take(limits::QUOTE_CHARS).collect();
+    let mut text: String = full_text.lines().next().unwrap_or_default().chars().take(QUOTE_CHARS).collect();
     if text.len() < full_text.trim_end().len() {
         text.push('…');
     }

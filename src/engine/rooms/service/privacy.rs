@@ -459,11 +459,7 @@ pub(super) fn decode_batch(
 }
 
 /// Decodes the envelope of a stored message.
-pub(super) fn decode_envelope(
-    private_rooms: &PrivateRooms,
-    room: &Room,
-    entry: &Entry,
-) -> Option<envelope::Envelope> {
+pub(super) fn decode_envelope(private_rooms: &PrivateRooms, room: &Room, entry: &Entry) -> Option<Envelope> {
     let (message, _) = read(private_rooms, room, entry.data.as_ref()?, Source::Memory).ok()?;
     Some(message.trust())
 }

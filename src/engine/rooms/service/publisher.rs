@@ -44,6 +44,9 @@ use crate::{
     net::gossip::{PublishError, RawMessage, Router, TopicId},
 };
 
+/// An envelope states the age of its run if the age implied by its timestamp is wrong by more than this.
+const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
+
 /// This node's key, the guards against leaking secrets, and the batch that is being sent.
 pub(super) struct Publisher {
     key: Keypair,
@@ -456,7 +459,7 @@ impl Publisher {
         // timestamps. The age is sent only if that would be off by more than `RUN_AGE_ERROR`. It is at least
         // 1, like `pause` below, since 0 means "not stated".
         let time_by_run_age = Timestamp::before_run(run.place.run).ahead(run_age);
-        if !time_by_run_age.is_near(time, limits::RUN_AGE_ERROR) {
+        if !time_by_run_age.is_near(time, RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
         header.pause = run.pause_before(body, *steady);

@@ -56,6 +56,14 @@ use crate::{
     },
 };
 
+/// The budget for the messages that wait for earlier ones, in all rooms together, is
+/// `max(ORDER_BYTES, keep_bytes / ORDER_BUDGET_DIVISOR)`, where `keep_bytes` is the value of `--keep-bytes`.
+const ORDER_BUDGET_DIVISOR: usize = 4;
+
+/// Minimum budget in bytes for the messages that wait: enough for one exchange that arrives in any order.
+/// Above the budget, a hole of the author with the most waiting bytes is given up.
+const ORDER_BYTES: usize = 3 * limits::HISTORY_SYNC_BYTES / 2;
+
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
@@ -177,7 +185,7 @@ impl RoomLog {
         let is_holding = state.order.bytes() > 0;
 
         self.append_ready(room, clocks);
-        let max_bytes = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_BUDGET_DIVISOR);
+        let max_bytes = ORDER_BYTES.max(self.keep().bytes / ORDER_BUDGET_DIVISOR);
         let max_bytes = if self.is_low_on_memory { max_bytes / 2 } else { max_bytes };
         // All rooms share one budget for held batches. Above the budget, the room that holds most has to
         // release some.
@@ -218,12 +226,12 @@ impl RoomLog {
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
         let messages = if batch.message.is_some() { batch.messages } else { 0 };
         let end = appended.offset.map_or(length, |offset| offset + u64::from(messages));
-        debug_assert!(end <= length, "the ledger has counted each line that has an offset");
+        debug_assert!(end <= length, "the ledger has counted each message that has an offset");
         self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
-    /// Pushes a goodbye, which is a batch without messages, for each earlier run whose end a batch reports in
-    /// `endings`. Ends that are known already are skipped.
+    /// Pushes a goodbye for each earlier run whose end a batch reports in `endings`. Ends that are known
+    /// already are skipped.
     pub(super) fn push_goodbyes(&mut self, room: &Room, batch: &Batch, endings: &[u8], clocks: &Clocks) {
         if endings.is_empty() {
             return;

@@ -193,9 +193,8 @@ impl Sending {
         self.send_next_envelope(shared, cx);
     }
 
-    /// Removes the messages that contain parts of recovery codes, the secrets that make any node an owner of
-    /// a private room. If all messages share an answer, the later messages are removed too, and the refusal
-    /// is returned.
+    /// Removes the messages that contain parts of recovery codes. If all messages share an answer, the later
+    /// messages are removed too, and the refusal is returned.
     fn refuse_codes(
         &mut self,
         room: &Room,

@@ -36,6 +36,10 @@ use crate::{
     },
 };
 
+/// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
+/// 100 bytes each. An edit usually follows its message closely, so a search holds only a few.
+const SEARCHED_EDITS: usize = 4096;
+
 /// The pending searches for stray edits, and the deletions that result from them.
 #[derive(Default)]
 pub(super) struct StrayEdits {
@@ -97,7 +101,7 @@ impl StrayEdits {
         let links = header.decode_links()?;
         if let (Some(message), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
-            if is_edit && message.time_ms >= search.since_ms && search.edits.len() < limits::SEARCHED_EDITS {
+            if is_edit && message.time_ms >= search.since_ms && search.edits.len() < SEARCHED_EDITS {
                 search.edits.push((message, correction_item(envelope.time, header)));
             }
             return Some(());

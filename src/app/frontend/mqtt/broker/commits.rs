@@ -172,7 +172,6 @@ impl Broker {
                 session.write_changes(&mut out, &unreleased, &mut message_indices, self.now);
             }
         }
-        // The outbox is the queue of clients' messages on their way into the room.
         let first_commit = if is_first { 0 } else { commits.latest_encoded };
         for data in self.outbox.for_journal(first_commit) {
             let Some(Position { series, number }) = data.position() else { continue };

@@ -46,7 +46,7 @@ pub(super) struct Uploads {
     bytes: usize,
     /// At most one for each connection, and one for each topic.
     waiting: Vec<Upload>,
-    /// The uploads that have finished in this turn, which is one poll of the server.
+    /// The uploads that have finished in this turn.
     finished_this_turn: Vec<FinishedUpload>,
 }
 

@@ -74,7 +74,7 @@ impl Broker {
 /// Returns the bytes of a queue that may be dropped for the memory budget: all of them for an offline client,
 /// and only those above `spared` for a connected one. A client that keeps reading stays below that, because
 /// publishers wait for it once its queue has `MQTT_CONGESTED_BYTES`. The rest of `spared` is a margin of two
-/// turns (polls of the server's task), in each of which `MQTT_TURN_BYTES` can be queued.
+/// turns, in each of which `MQTT_TURN_BYTES` can be queued.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
     session.queue.bytes.saturating_sub(if session.is_connected() { spared } else { 0 })

@@ -265,7 +265,7 @@ fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
 }
 
 #[test]
-fn a_late_line_that_this_node_has_published_without_mqtt_is_a_loss_too() {
+fn a_late_message_that_this_node_has_published_without_mqtt_is_a_loss_too() {
     let (broker, [mut message]) = (&mut broker(1), envelopes(QOS_1));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
     let data = Data {

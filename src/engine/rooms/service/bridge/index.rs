@@ -10,13 +10,14 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    base::model::{
-        dating::{Steady, millis},
-        leaf,
-    },
-    engine::rooms::limits,
+use crate::base::model::{
+    dating::{Steady, millis},
+    leaf,
 };
+
+/// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that
+/// has missed older commands, the hub searches the log.
+const INDEXED_COMMANDS: usize = 32 * 1024;
 
 /// The shortest delay of a command that is recorded. Shorter delays are ordinary, and hardly change whether a
 /// command is stale: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
@@ -66,12 +67,12 @@ impl Index {
     }
 
     /// Adds an envelope with commands. A full index forgets the older half of the offsets that it covers.
-    pub(super) fn add_command(&mut self, scope: u32, offset: u64, messages: u32) {
-        while self.commands.len() >= limits::INDEXED_COMMANDS && self.complete_from < offset {
+    pub(super) fn add_command(&mut self, scope: u32, offset: u64, count: u32) {
+        while self.commands.len() >= INDEXED_COMMANDS && self.complete_from < offset {
             self.complete_from += (offset - self.complete_from).div_ceil(2);
-            self.commands.retain(|(_, first), messages| *first + u64::from(*messages) > self.complete_from);
+            self.commands.retain(|(_, first), count| *first + u64::from(*count) > self.complete_from);
         }
-        self.commands.insert((scope, offset), messages);
+        self.commands.insert((scope, offset), count);
     }
 
     /// Returns the first offset at or after `offset` that may have a command of a scope.
@@ -96,7 +97,7 @@ impl Index {
         {
             oldest.remove();
         }
-        if delay >= MIN_RECORDED_DELAY && self.delays.len() < limits::INDEXED_COMMANDS {
+        if delay >= MIN_RECORDED_DELAY && self.delays.len() < INDEXED_COMMANDS {
             self.delays.insert(offset, Delayed { arrived_at: now, delay });
         }
     }
@@ -171,7 +172,7 @@ mod tests {
             [4, 5, 12, 13].map(|offset| index.next_command(1, offset)),
             [Some(4), Some(10), Some(12), None]
         );
-        (20..).take(limits::INDEXED_COMMANDS).for_each(|offset| index.add_command(2, offset, 1));
-        assert!(index.commands.len() < limits::INDEXED_COMMANDS && index.next_command(1, 10) == Some(10));
+        (20..).take(INDEXED_COMMANDS).for_each(|offset| index.add_command(2, offset, 1));
+        assert!(index.commands.len() < INDEXED_COMMANDS && index.next_command(1, 10) == Some(10));
     }
 }

@@ -114,9 +114,9 @@ impl Outbound {
             return;
         }
         // `is_counted` is whether the command adds to a leaf's count of unacknowledged commands.
-        let mut add_command = |subject: &str, offset: u64, messages: u32, is_counted: bool| {
+        let mut add_command = |subject: &str, offset: u64, count: u32, is_counted: bool| {
             let scope = scope_hash(subject);
-            index.add_command(scope, offset, messages);
+            index.add_command(scope, offset, count);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
             ledger.leaf_links.on_command(offset, leaf_scope, is_counted);
             // A retained value that was fetched without the messages around it does not lengthen the log.

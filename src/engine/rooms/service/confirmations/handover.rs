@@ -6,13 +6,16 @@
 //! and keepers do not, so the sender compares histories with them, in an exchange. A comparison also resends
 //! the messages that were lost with a connection.
 
-use std::{io::ErrorKind, time::Instant};
+use std::{
+    io::ErrorKind,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
 use super::{Confirmation, Confirmations};
 use crate::{
-    base::model::{Room, Timestamp, spans::Span},
+    base::model::{Timestamp, spans::Span},
     engine::{
         api::{Refusal, reply},
         limits::DELIVERY,
@@ -23,6 +26,13 @@ use crate::{
         },
     },
 };
+
+/// How often a waiting publisher compares histories with the members that have not acknowledged its messages.
+const CONFIRM_RETRY_INTERVAL: Duration = limits::HISTORY_PACE;
+
+/// How long a neighbour that sends no acknowledgements has to stay connected to count as a receiver. A peer
+/// that is there only to send leaves within half a second.
+const CONFIRM_MIN_CONNECTED: Duration = Duration::from_secs(1);
 
 /// The wait until receivers have all messages of a client.
 pub(super) struct Handover {
@@ -145,9 +155,7 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     let has_progressed = handover.unacknowledged_messages < before;
     if has_progressed || cx.mesh.has_own_unsent() {
         handover.last_progress_at = now;
-    } else if handover
-        .last_asked_at
-        .is_none_or(|last_asked_at| now >= last_asked_at + limits::CONFIRM_RETRY_INTERVAL)
+    } else if handover.last_asked_at.is_none_or(|last_asked_at| now >= last_asked_at + CONFIRM_RETRY_INTERVAL)
     {
         handover.last_asked_at = Some(now);
         for peer in &receivers {
@@ -155,9 +163,7 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
             if sends_no_acknowledgements && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
                 handover.add_candidate(*peer, now);
-            } else if sends_no_acknowledgements
-                || now >= handover.last_progress_at + limits::CONFIRM_RETRY_INTERVAL
-            {
+            } else if sends_no_acknowledgements || now >= handover.last_progress_at + CONFIRM_RETRY_INTERVAL {
                 shared.exchanges.sweep(
                     room,
                     *peer,
@@ -188,7 +194,7 @@ impl Handover {
 
     fn add_candidate(&mut self, peer: PeerId, now: Instant) {
         if self.candidates.iter().all(|candidate| candidate.peer != peer) {
-            self.candidates.push(Candidate { peer, counts_from: now + limits::CONFIRM_MIN_CONNECTED });
+            self.candidates.push(Candidate { peer, counts_from: now + CONFIRM_MIN_CONNECTED });
         }
     }
 }

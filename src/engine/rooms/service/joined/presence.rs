@@ -20,6 +20,13 @@ use crate::{
     net::connections::limits::ROOM_LINKS,
 };
 
+/// Mean time between the answers to a newcomer, in a large room whose members send heartbeats. A burst of
+/// answers would delay the heartbeats.
+const NEWCOMER_ANSWER_SPACING: Duration = Duration::from_millis(400);
+
+/// Minimum time between two messages by which this node tells a room that its user is typing.
+const TYPING_SEND_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Maximum number of outdated members of a room that the log names, since anybody can make up members.
 const OUTDATED_MEMBERS: usize = 16;
 
@@ -223,8 +230,8 @@ impl Presence {
     /// earliest of the random times would be the same for all members.
     pub(crate) fn announce_in_turn(&mut self, now: Instant) {
         let count = self.members.len() as u32 + 1;
-        if self.announcer.due() > now + limits::NEWCOMER_ANSWER_SPACING * count {
-            self.announcer.answer(now, limits::NEWCOMER_ANSWER_SPACING * fastrand::u32(..count));
+        if self.announcer.due() > now + NEWCOMER_ANSWER_SPACING * count {
+            self.announcer.answer(now, NEWCOMER_ANSWER_SPACING * fastrand::u32(..count));
         }
     }
 
@@ -246,7 +253,7 @@ impl Presence {
 
     /// Records that the user is typing. Returns whether the rate limit allows a typing mark.
     pub(crate) fn on_own_typing(&mut self, now: Instant) -> bool {
-        let is_due = self.last_typing_mark.is_none_or(|last| now >= last + limits::TYPING_SEND_INTERVAL);
+        let is_due = self.last_typing_mark.is_none_or(|last| now >= last + TYPING_SEND_INTERVAL);
         if is_due {
             self.last_typing_mark = Some(now);
         }
@@ -459,7 +466,7 @@ mod tests {
     fn typing_that_is_not_sent_does_not_delay_the_next_mark() {
         let now = Instant::now();
         let mut presence = Presence::new(None, now);
-        let half = limits::TYPING_SEND_INTERVAL / 2;
+        let half = TYPING_SEND_INTERVAL / 2;
         assert_eq!(
             [0, 1, 2, 3].map(|step| presence.on_own_typing(now + half * step)),
             [true, false, true, false]

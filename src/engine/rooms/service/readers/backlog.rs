@@ -6,10 +6,14 @@ use crate::{
         features,
         model::{Message, Timestamp},
     },
-    engine::rooms::{
-        history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page,
+    engine::{
+        limits::CONTROL_EVENT_BYTES,
+        rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page},
     },
 };
+
+/// Maximum bytes of earlier messages that a terminal or a page gets at once, in addition to retained values.
+const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
 
 /// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a
 /// person reads them.
@@ -58,7 +62,7 @@ impl Backlog {
         let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
         self.messages.insert(at, message.clone());
         self.bytes_since_trim += size(message);
-        if self.bytes_since_trim > limits::EARLIER_BYTES {
+        if self.bytes_since_trim > EARLIER_BYTES {
             self.trim(now);
         }
     }
@@ -68,10 +72,10 @@ impl Backlog {
     fn trim(&mut self, now: Timestamp) {
         // Each kind of message has a byte budget of its own. Up to `retained_allowance` retained values may
         // stay beyond those budgets.
-        let mut past_chat_budget = limits::EARLIER_BYTES;
-        let mut future_chat_budget = limits::EARLIER_BYTES / 2;
-        let mut past_data_budget = limits::EARLIER_BYTES;
-        let mut future_data_budget = limits::EARLIER_BYTES / 2;
+        let mut past_chat_budget = EARLIER_BYTES;
+        let mut future_chat_budget = EARLIER_BYTES / 2;
+        let mut past_data_budget = EARLIER_BYTES;
+        let mut future_data_budget = EARLIER_BYTES / 2;
         let mut retained_allowance = RETAINED_SUBJECTS;
         // The latest messages use the budgets first.
         self.messages.reverse();

@@ -127,7 +127,7 @@ impl Readers {
     pub(super) fn feed_readers(&mut self, shared: &mut Shared) {
         debug_assert!(
             shared.log.is_drained(),
-            "a reader that catches up must not be offered the same posts afterwards"
+            "a reader that catches up must not be offered the same batches afterwards"
         );
         let mut pages = std::mem::take(&mut self.pages);
         let mut queries = Vec::new();

@@ -25,11 +25,16 @@ use crate::{
                 limits::{QUERY_BYTES, QUERY_ENTRIES},
                 query::{Found, Query},
             },
-            limits,
             service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
+
+/// Maximum number of history entries that are scanned for one reader before other events get a turn.
+const FEED_SCANS_PER_TURN: usize = 4096;
+
+/// The cost of decoding an entry, as a number of scanned entries. It counts towards [`FEED_SCANS_PER_TURN`].
+const FEED_DECODE_COST: usize = 32;
 
 /// The [shed](Entry::shed_bytes) values that the readers have asked the disk for.
 #[derive(Default)]
@@ -250,15 +255,15 @@ fn continue_walk(
                 if let Some(Content::Data(data)) = batch.message.as_mut().map(|message| &mut message.content)
                 {
                     data.is_retained = true;
-                    let bytes_per_scan = FEED_BYTES / limits::FEED_SCANS_PER_TURN;
-                    work += limits::FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
+                    let bytes_per_scan = FEED_BYTES / FEED_SCANS_PER_TURN;
+                    work += FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
                 }
                 wants_more = recipient(batch, &entry);
             }
         }
         walk.bookmark = Some((entry.time, entry.id));
         work += 1;
-        if !wants_more || work > limits::FEED_SCANS_PER_TURN {
+        if !wants_more || work > FEED_SCANS_PER_TURN {
             return Step { walk, query: None, unreadable_count };
         }
     }

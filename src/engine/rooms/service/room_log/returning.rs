@@ -129,11 +129,11 @@ fn note_late_commands<'a>(stored: &mut Ledger, in_memory: &Ledger, entries: impl
     };
     // The number after the latest message of each author.
     let mut reached = FlatMap::<Author, SequenceNumber>::default();
-    let mut advance = |author: Author, first: SequenceNumber, messages: u32| {
+    let mut advance = |author: Author, first: SequenceNumber, count: u32| {
         let next = reached.get_or_insert(author, first);
         let is_late = is_before(author, first, *next);
         if !is_late {
-            *next = first.after(messages);
+            *next = first.after(count);
         }
         is_late
     };

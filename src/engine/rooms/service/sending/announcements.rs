@@ -2,7 +2,7 @@
 //! marks that it is typing or misses some members, goodbyes when it leaves, and the texts of `--publish`.
 //! These methods also begin and end this node's run in a room.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::Multiaddr;
 
@@ -29,6 +29,10 @@ use crate::{
     },
 };
 
+/// How soon a member that has announced a backlog (messages that no other member has yet) announces itself
+/// again. Most backlogs are gone by then.
+const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
+
 impl Sending {
     /// Prepares a new run in a room that was just joined.
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
@@ -40,14 +44,13 @@ impl Sending {
         // a run without messages.
         self.endings.add_restore_run(room, shared.clocks.hybrid().now(), shared.clocks.steady());
         // Record the runs that a crash or a restore has cut short. Their messages may be lost, which has to
-        // be reported to leaves (devices that reach a room through one member) and to hubs (those members).
+        // be reported to leaves and to hubs.
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::default());
         self.version_lookups.on_joined(room);
     }
 
-    /// Sets the card of this node's mailbox, the node that stores its direct messages while it is offline.
-    /// Announcements carry the card from now on.
+    /// Sets the card of this node's mailbox. Announcements carry the card from now on.
     pub(crate) fn set_card(&mut self, card: Vec<u8>) {
         self.publisher.set_card(card);
     }
@@ -85,7 +88,7 @@ impl Sending {
                     // The backlog is the number of this node's messages that no other member is known to
                     // have. While there are any, the announcement is repeated.
                     if sealed.header.backlog > 0 {
-                        shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
+                        shared.membership.announcer(room)?.answer(now, BACKLOG_REPEAT);
                     }
                 }
                 // The room may have asked for this node, and without an answer would count it as gone for a

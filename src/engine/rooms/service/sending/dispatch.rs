@@ -22,7 +22,7 @@ use crate::{
         rooms::{
             envelope::links::{Change, Draft},
             history::Entry,
-            outbox::{Destination, RoomQueue, Sent, Unsent, limits},
+            outbox::{Destination, RoomQueue, Sent, Unsent},
             private::{Access, Source},
             service::{
                 Context,
@@ -34,6 +34,10 @@ use crate::{
     },
     net::gossip::{Router, message_id},
 };
+
+/// Number of questions without a receipt after which the user is notified, which is about 9 s after the
+/// message.
+const QUESTIONS_BEFORE_WARNING: u32 = 5;
 
 /// The reason that frontends show for messages which wait for a member.
 const REASON_ALONE: &str = "no other member is online";
@@ -61,10 +65,10 @@ impl Sending {
         let id = message.id;
         let obstacle = why_unsendable(&to, cx.mesh, shared);
         let Some(outbox) = self.outbox.get_mut() else { return };
-        let tray = outbox.tray(to);
-        tray.reason = tray.reason.or(obstacle);
-        tray.messages.push(message);
-        let view = Box::new(tray.view(tray.messages.len() - 1));
+        let queue = outbox.queue(to);
+        queue.reason = queue.reason.or(obstacle);
+        queue.messages.push(message);
+        let view = Box::new(queue.view(queue.messages.len() - 1));
         shared.membership.event_bus().emit(Event::Outbox(view.clone()));
         self.poll_outbox(shared, cx);
         let Some(outbox) = self.outbox.get_mut() else { return };
@@ -101,18 +105,18 @@ impl Sending {
     /// Lists all messages that wait, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         let mut messages = Vec::new();
-        for tray in self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays) {
-            messages.extend((0..tray.messages.len()).map(|at| tray.view(at)));
+        for queue in self.outbox.get().into_iter().flat_map(|outbox| &outbox.queues) {
+            messages.extend((0..queue.messages.len()).map(|at| queue.view(at)));
         }
         Answer::Outbox(messages)
     }
 
     /// Returns the number of messages for a room that have no envelope yet, so that only the outbox has them.
     pub(crate) fn unsigned_messages(&self, room: &Room) -> usize {
-        let trays = self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays);
-        trays
-            .filter(|tray| tray.to.room == *room)
-            .flat_map(|tray| &tray.messages)
+        let queues = self.outbox.get().into_iter().flat_map(|outbox| &outbox.queues);
+        queues
+            .filter(|queue| queue.to.room == *room)
+            .flat_map(|queue| &queue.messages)
             .filter(|message| message.envelope().is_none())
             .count()
     }
@@ -128,26 +132,26 @@ impl Sending {
         let room = room.or(shared.membership.room_names().first().cloned());
         let Some(outbox) = self.outbox.get_mut() else { return };
         let latest = outbox
-            .trays
+            .queues
             .iter()
-            .filter(|tray| Some(&tray.to.room) == room.as_ref())
-            .flat_map(|tray| &tray.messages)
+            .filter(|queue| Some(&queue.to.room) == room.as_ref())
+            .flat_map(|queue| &queue.messages)
             .next_back();
         let id = id.or(latest.map(|message| message.id));
         let current = outbox.current;
-        let Some((tray, at)) = id.and_then(|id| outbox.find(id)) else {
+        let Some((queue, at)) = id.and_then(|id| outbox.find(id)) else {
             return reply(
                 &answer,
-                Err(Refusal::NotWaiting("no such line waits; the outbox lists those that do")),
+                Err(Refusal::NotWaiting("no such message waits; the outbox lists those that do")),
             );
         };
-        if id == current || tray.messages[at].envelope().is_some() {
+        if id == current || queue.messages[at].envelope().is_some() {
             return reply(
                 &answer,
-                Err(Refusal::NotWaiting("the line is sent, and a member may have it; delete it instead")),
+                Err(Refusal::NotWaiting("the message is sent, and a member may have it; delete it instead")),
             );
         }
-        let view = finish_message(tray, at, OutboxState::Dropped, shared.membership.event_bus());
+        let view = finish_message(queue, at, OutboxState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
         let reports_failed_write = true;
@@ -158,29 +162,29 @@ impl Sending {
     /// Returns whether there were any.
     pub(crate) fn drop_outbox_messages(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
-        let trays_before = outbox.trays.len();
+        let queues_before = outbox.queues.len();
         if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
             outbox.cancel_current(shared.clocks.now());
         }
-        while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
-            let mut tray = outbox.trays.remove(at);
-            while !tray.messages.is_empty() {
-                finish_message(&mut tray, 0, OutboxState::Dropped, shared.membership.event_bus());
+        while let Some(at) = outbox.queues.iter().position(|queue| queue.to.room == *room) {
+            let mut queue = outbox.queues.remove(at);
+            while !queue.messages.is_empty() {
+                finish_message(&mut queue, 0, OutboxState::Dropped, shared.membership.event_bus());
             }
             outbox.rewrite();
         }
-        outbox.trays.len() < trays_before
+        outbox.queues.len() < queues_before
     }
 
     /// Sends the messages that can be sent, and reports to the frontends why the others wait.
     pub(super) fn poll_outbox(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         let Some(outbox) = self.outbox.get_mut() else { return };
-        for tray in &outbox.trays {
-            let oldest = oldest_signed(&outbox.trays, &tray.to.room, shared);
-            shared.log.set_outbox_from(&tray.to.room, oldest, &shared.clocks);
+        for queue in &outbox.queues {
+            let oldest = oldest_signed(&outbox.queues, &queue.to.room, shared);
+            shared.log.set_outbox_from(&queue.to.room, oldest, &shared.clocks);
         }
-        outbox.trays.retain(|tray| !tray.messages.is_empty());
-        let count = outbox.trays.len();
+        outbox.queues.retain(|queue| !queue.messages.is_empty());
+        let count = outbox.queues.len();
         // The message that is being sent (`current`) waits until the outbox's file has its envelope. It is
         // cancelled if the disk fails and a restart would load the message again. Otherwise it continues once
         // no write is running.
@@ -191,13 +195,13 @@ impl Sending {
             self.send_next_envelope(shared, cx);
         }
         for at in 0..count {
-            self.poll_tray(at, shared, cx);
+            self.poll_queue(at, shared, cx);
         }
     }
 
     /// Sends the messages of the queue at index `at`, and asks for their receipts.
-    fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
-        let to = self.tray(at)?.to.clone();
+    fn poll_queue(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
+        let to = self.queue(at)?.to.clone();
         let now = shared.clocks.now();
         let obstacle = why_unsendable(&to, cx.mesh, shared);
         // Being alone does not keep this node from signing messages and putting them into its history.
@@ -205,16 +209,16 @@ impl Sending {
         if may_write {
             self.restore_messages(at, shared, cx);
         }
-        self.tray(at)?.set_reachable(obstacle.is_none(), now);
+        self.queue(at)?.set_reachable(obstacle.is_none(), now);
         self.ask_for_receipts(at, cx.mesh, shared);
-        let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
-        let is_long_unconfirmed = tray.questions_asked >= limits::QUESTIONS_BEFORE_WARNING;
+        let queue = self.outbox.get_mut()?.queues.get_mut(at)?;
+        let is_long_unconfirmed = queue.questions_asked >= QUESTIONS_BEFORE_WARNING;
         let reason = obstacle.or(is_long_unconfirmed.then_some(REASON_UNCONFIRMED));
-        let has_changed = tray.reason != reason;
-        tray.reason = reason;
+        let has_changed = queue.reason != reason;
+        queue.reason = reason;
         if has_changed && reason.is_some() {
-            for message in 0..tray.messages.len() {
-                shared.membership.event_bus().emit(Event::Outbox(Box::new(tray.view(message))));
+            for message in 0..queue.messages.len() {
+                shared.membership.event_bus().emit(Event::Outbox(Box::new(queue.view(message))));
             }
         }
         let is_alone = obstacle == Some(REASON_ALONE);
@@ -240,20 +244,20 @@ impl Sending {
         let is_disk_failing = outbox.disk_retry_at.is_some();
         let is_sendable =
             |message: &Unsent| message.envelope().is_none() && !(is_disk_failing && message.is_in_file());
-        let tray = outbox.trays.get_mut(at).filter(|tray| tray.paused_until.is_none())?;
-        let room = tray.to.room.clone();
-        let first_sendable = tray.messages.iter().position(is_sendable)?;
+        let queue = outbox.queues.get_mut(at).filter(|queue| queue.paused_until.is_none())?;
+        let room = queue.to.room.clone();
+        let first_sendable = queue.messages.iter().position(is_sendable)?;
         // Without a member, a correction still takes effect here, and a program that listens here still gets
         // its message.
         let has_audience = !is_alone
-            || tray.messages.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
+            || queue.messages.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
         let message_index = if has_audience {
             first_sendable
         } else {
             let is_correction = |message: &Unsent| !message.corrected_envelope.is_empty();
-            tray.messages.iter().position(|message| is_correction(message) && is_sendable(message))?
+            queue.messages.iter().position(|message| is_correction(message) && is_sendable(message))?
         };
-        let message = &tray.messages[message_index];
+        let message = &queue.messages[message_index];
         // A correction needs the envelope of the message that it corrects, from which the new version is
         // made.
         let corrected = message.corrects.map(|message_ref| {
@@ -274,7 +278,7 @@ impl Sending {
             }
             // The node no longer has the key of the message to correct.
             Some((_, Err(_))) => {
-                finish_message(tray, message_index, OutboxState::Dropped, event_bus);
+                finish_message(queue, message_index, OutboxState::Dropped, event_bus);
                 outbox.save();
                 return Some(());
             }
@@ -303,12 +307,12 @@ impl Sending {
     /// to fetch.
     pub(super) fn on_message_sent(&mut self, sealed: &SealedMessage, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        let (tray, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
-        tray.messages[at].sent =
+        let (queue, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
+        queue.messages[at].sent =
             Some(Sent { at: shared.clocks.now(), place: sealed.header.place, time: sealed.time, misses: 0 });
-        tray.messages[at].corrected_envelope = Vec::new();
-        tray.ask_soon(shared.clocks.now());
-        shared.membership.event_bus().emit(Event::Outbox(Box::new(tray.view(at))));
+        queue.messages[at].corrected_envelope = Vec::new();
+        queue.ask_soon(shared.clocks.now());
+        shared.membership.event_bus().emit(Event::Outbox(Box::new(queue.view(at))));
         Some(())
     }
 
@@ -319,10 +323,10 @@ impl Sending {
         outbox.cancel_current(shared.clocks.now());
         outbox.flush().await;
         if !outbox.file.is_on_disk() {
-            for tray in outbox.trays.drain(..).filter(|tray| tray.reason.is_some()) {
+            for queue in outbox.queues.drain(..).filter(|queue| queue.reason.is_some()) {
                 logs::warn!(
-                    "the lines that wait for '{}' end with this run; --state-dir keeps them",
-                    tray.to.room
+                    "the messages that wait for '{}' end with this run; --state-dir keeps them",
+                    queue.to.room
                 );
             }
         }
@@ -336,12 +340,12 @@ impl Sending {
             message.sent.is_none() && message.envelope().is_some() && Some(message.id) != current
         };
         loop {
-            let RoomQueue { to, messages, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
+            let RoomQueue { to, messages, .. } = self.outbox.get_mut()?.queues.get_mut(at)?;
             let index = messages.iter().position(is_from_before_restart)?;
             let room = to.room.clone();
             let data = messages[index].envelope()?.to_vec();
             let sent = self.restore_envelope(&room, &data, shared, cx);
-            let message = &mut self.tray(at)?.messages[index];
+            let message = &mut self.queue(at)?.messages[index];
             if sent.is_none() {
                 // An empty envelope means that the message has to be signed again.
                 message.set_envelope(&[]);
@@ -385,21 +389,21 @@ impl Sending {
         Some(sent)
     }
 
-    fn tray(&mut self, at: usize) -> Option<&mut RoomQueue> {
-        self.outbox.get_mut()?.trays.get_mut(at)
+    fn queue(&mut self, at: usize) -> Option<&mut RoomQueue> {
+        self.outbox.get_mut()?.queues.get_mut(at)
     }
 }
 
 /// Returns the timestamp of the oldest signed message for a room.
-fn oldest_signed(trays: &[RoomQueue], room: &Room, shared: &Shared) -> Option<Timestamp> {
+fn oldest_signed(queues: &[RoomQueue], room: &Room, shared: &Shared) -> Option<Timestamp> {
     let time_of = |message: &Unsent| match message.sent {
         Some(sent) => Some(sent.time),
         None => shared.membership.private().time_of(room, message.envelope()?),
     };
-    trays
+    queues
         .iter()
-        .filter(|tray| tray.to.room == *room)
-        .flat_map(|tray| &tray.messages)
+        .filter(|queue| queue.to.room == *room)
+        .flat_map(|queue| &queue.messages)
         .filter_map(time_of)
         .min()
 }
@@ -440,13 +444,13 @@ fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'
 
 /// Removes a message from its queue, and reports its final state to the frontends.
 pub(super) fn finish_message(
-    tray: &mut RoomQueue,
+    queue: &mut RoomQueue,
     at: usize,
     state: OutboxState,
     event_bus: &EventBus,
 ) -> Box<OutboxMessage> {
-    let view = Box::new(OutboxMessage { state, ..tray.view(at) });
-    tray.messages.remove(at);
+    let view = Box::new(OutboxMessage { state, ..queue.view(at) });
+    queue.messages.remove(at);
     event_bus.emit(Event::Outbox(view.clone()));
     view
 }

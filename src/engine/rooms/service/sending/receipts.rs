@@ -27,6 +27,9 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
+/// How many times the interval between questions doubles while no receipt arrives. It reaches five minutes.
+const QUESTION_BACKOFF_DOUBLINGS: u32 = 10;
+
 /// The conclusion from an exchange about one sent message.
 enum Finding {
     /// The exchange proves nothing about the message.
@@ -42,27 +45,27 @@ enum Finding {
 impl Sending {
     /// Schedules an exchange with a random receiver for the queue at index `at`, if one is due.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
-        let Outbox { trays, questions: question_bucket, .. } = self.outbox.get_mut()?;
+        let Outbox { queues, questions: question_bucket, .. } = self.outbox.get_mut()?;
         let now = shared.clocks.now();
-        let tray = trays.get_mut(at)?;
-        tray.next_question_at.take_if(|due| *due <= now)?;
+        let queue = queues.get_mut(at)?;
+        queue.next_question_at.take_if(|due| *due <= now)?;
         // The rate limit does not apply while further messages wait for these receipts (`paused_until`), or
         // the queue is more than half full, as after a long paste.
-        let is_urgent = tray.paused_until.is_some() || tray.messages.len() > limits::MESSAGES / 2;
+        let is_urgent = queue.paused_until.is_some() || queue.messages.len() > limits::MESSAGES / 2;
         if !limits::QUESTIONS.admit(question_bucket, now) && !is_urgent {
-            tray.next_question_at = Some(now + limits::RETRY);
+            queue.next_question_at = Some(now + limits::RETRY);
             return None;
         }
-        tray.questions_asked += 1;
+        queue.questions_asked += 1;
         // The interval between requests for receipts doubles with each one.
-        let doublings = tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS);
-        tray.next_question_at = Some(now + limits::FIRST_QUESTION_DELAY * (1 << doublings));
-        let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
+        let doublings = queue.questions_asked.min(QUESTION_BACKOFF_DOUBLINGS);
+        queue.next_question_at = Some(now + limits::FIRST_QUESTION_DELAY * (1 << doublings));
+        let topic = shared.membership.joined().get(&queue.to.room)?.topic()?;
         let random_index = fastrand::usize(..mesh.receivers(topic).count().max(1));
         let peer = mesh.receivers(topic).nth(random_index)?;
         // The exchange covers all timestamps.
         shared.exchanges.sweep(
-            &tray.to.room,
+            &queue.to.room,
             *peer,
             now,
             Sweep::awaited(Timestamp::default(), Timestamp::END),
@@ -81,7 +84,7 @@ impl Sending {
     ) -> Option<()> {
         let own = author_of(&shared.membership.local());
         let steady = shared.clocks.steady();
-        let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
+        let outbox = self.outbox.get_mut().filter(|outbox| !outbox.queues.is_empty())?;
         if shared.membership.joined().get(room)?.is_sender(peer) {
             return None;
         }
@@ -107,14 +110,16 @@ impl Sending {
         let room = &ended.room;
         // The terms come from the neighbour's greeting, and say which messages it keeps.
         let terms = ended.window.terms;
-        let tray =
-            outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.reachable_since.is_some())?;
-        let reachable_since = tray.reachable_since?;
-        let oldest = tray.messages.iter().find_map(|message| message.sent)?;
+        let queue = outbox
+            .queues
+            .iter_mut()
+            .find(|queue| queue.to.room == *room && queue.reachable_since.is_some())?;
+        let reachable_since = queue.reachable_since?;
+        let oldest = queue.messages.iter().find_map(|message| message.sent)?;
         // `misses` counts the exchanges since a message was sent that have not confirmed it.
         if ended.result.is_ok() && oldest.misses == 0 {
             // A neighbour answers at last, and may have just got the messages.
-            tray.ask_soon(shared.clocks.now());
+            queue.ask_soon(shared.clocks.now());
         }
         let state = shared.membership.joined().get(room)?;
         // Only an exchange that this node began has a `sweep`.
@@ -169,16 +174,16 @@ fn apply_findings(
     examine: &dyn Fn(&mut Sent, &[u8]) -> Finding,
 ) {
     let mut has_changed = false;
-    for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {
+    for queue in outbox.queues.iter_mut().filter(|queue| queue.to.room == *room) {
         let mut at = 0;
-        while let Some(message) = tray.messages.get_mut(at) {
+        while let Some(message) = queue.messages.get_mut(at) {
             let mut sent = message.sent;
             let finding =
                 sent.as_mut().zip(message.envelope()).map(|(sent, envelope)| examine(sent, envelope));
             match finding.unwrap_or(Finding::Nothing) {
-                Finding::Received => drop(finish_message(tray, at, OutboxState::Delivered, event_bus)),
+                Finding::Received => drop(finish_message(queue, at, OutboxState::Delivered, event_bus)),
                 Finding::NotCovered if message.is_deleted() => {
-                    finish_message(tray, at, OutboxState::Dropped, event_bus);
+                    finish_message(queue, at, OutboxState::Dropped, event_bus);
                 }
                 Finding::Nothing | Finding::NotCovered => {
                     message.sent = sent;
@@ -193,11 +198,11 @@ fn apply_findings(
                 }
             }
             has_changed = true;
-            tray.questions_asked = 0;
+            queue.questions_asked = 0;
         }
-        if tray.messages.iter().all(|message| message.envelope().is_none()) {
-            tray.next_question_at = None;
-            tray.paused_until = None;
+        if queue.messages.iter().all(|message| message.envelope().is_none()) {
+            queue.next_question_at = None;
+            queue.paused_until = None;
         }
     }
     if has_changed {

@@ -155,7 +155,7 @@ impl Sending {
         let outbox = self.outbox.get()?;
         let fits = |message: &Unsent| request.selector.fits_text(message.content.text().0);
         let mut messages =
-            outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.messages);
+            outbox.queues.iter().filter(|queue| queue.to.room == room).flat_map(|queue| &queue.messages);
         let message = messages
             .rfind(|message| message.envelope().is_none() && message.corrects.is_none() && fits(message))?;
         let id = message.id;
@@ -174,10 +174,10 @@ impl Sending {
             return Some(());
         }
         let outbox = self.outbox.get_mut()?;
-        let (tray, at) = outbox.find(id)?;
+        let (queue, at) = outbox.find(id)?;
         // The empty slice is the message's envelope: an unsent message has none yet.
-        tray.messages[at].replace(content, &[]);
-        let view = Box::new(tray.view(at));
+        queue.messages[at].replace(content, &[]);
+        let view = Box::new(queue.view(at));
         shared.membership.event_bus().emit(Event::Outbox(view.clone()));
         shared.membership.event_bus().emit(Event::Withdrawn(original_text.clone()));
         outbox.rewrite();
@@ -194,15 +194,15 @@ impl Sending {
     /// the same revision.
     fn drop_correction(&mut self, message_ref: MessageRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        let mut messages = outbox.trays.iter().flat_map(|tray| &tray.messages);
+        let mut messages = outbox.queues.iter().flat_map(|queue| &queue.messages);
         let id = messages
             .find(|message| {
                 message.envelope().is_none()
                     && message.corrects.is_some_and(|other| other.id == message_ref.id)
             })?
             .id;
-        let (tray, at) = outbox.find(id)?;
-        finish_message(tray, at, OutboxState::Dropped, shared.membership.event_bus());
+        let (queue, at) = outbox.find(id)?;
+        finish_message(queue, at, OutboxState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         Some(())
     }
@@ -217,7 +217,7 @@ impl Sending {
         // A delivered message may remain in the outbox's file as an outdated record. This erases such
         // records.
         outbox.compact();
-        let mut messages = outbox.trays.iter_mut().flat_map(|tray| &mut tray.messages);
+        let mut messages = outbox.queues.iter_mut().flat_map(|queue| &mut queue.messages);
         let message = messages.find(|message| message.sent.is_some_and(|sent| sent.time == batch.time))?;
         message.replace(batch.message.as_ref()?.content.clone(), data);
         outbox.rewrite();

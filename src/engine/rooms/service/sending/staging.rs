@@ -33,6 +33,16 @@ use crate::{
     net::gossip::message_id,
 };
 
+/// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
+const BRIDGED_BATCH_BYTES: usize = 3600;
+
+/// Maximum bytes of a single record, the encoding of one message in a batch. It leaves 7 bytes of the
+/// envelope's content for the batch's own subject and `series` field.
+const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
+
+/// Bytes that an envelope needs for the time at which one of its messages was first published.
+const PUBLISH_TIME_BYTES: usize = 6;
+
 /// A received message under its subject in the room, and when it was written, in milliseconds since 1970.
 pub(crate) type Arrival = (BridgedMessage, u64);
 
@@ -42,7 +52,7 @@ pub(crate) struct Progress {
     pub(crate) mark: Mark,
     /// The positions in the hub's log just after the large payloads that the leaf lacks.
     pub(crate) missed: Vec<u64>,
-    /// The number of gaps (reports of lost messages) that this node has stored from the sender.
+    /// The number of gaps that this node has stored from the sender.
     pub(crate) gaps: u32,
 }
 
@@ -242,8 +252,8 @@ fn pack(messages: &[Arrival]) -> Option<(Data, usize)> {
     let mut count = 0;
     for (message, _) in messages.iter().take_while(|(message, _)| !message.is_single()) {
         // The first record only has to fit into an envelope. Further ones have to stay within a batch's size.
-        let max_bytes = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
-        if records.len() + message.value().size() + count * limits::PUBLISH_TIME_BYTES > max_bytes {
+        let max_bytes = if count == 0 { BRIDGED_RECORD_BYTES } else { BRIDGED_BATCH_BYTES };
+        if records.len() + message.value().size() + count * PUBLISH_TIME_BYTES > max_bytes {
             break;
         }
         message.value().write(&mut records);
