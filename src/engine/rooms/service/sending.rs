@@ -169,13 +169,7 @@ impl Sending {
             }
         }
         let batch = OpenBatch {
-            // A leaf's messages need no peer, since the link to the hub reads them from the log, now or
-            // later.
-            is_queued: mode.is_queued
-                || shared
-                    .membership
-                    .leaf(&room)
-                    .is_some_and(|leaf| leaf.is_linked || shared.check_queue(&room).is_ok()),
+            is_queued: mode.is_queued || is_queued_for_hub(&room, shared),
             room,
             client,
             is_impatient: mode.is_impatient,
@@ -580,6 +574,12 @@ fn admit_messages(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result
         shared.check_queue(&room).map_err(Refusal::NoQueue)?;
     }
     Ok(room)
+}
+
+/// Whether this node is a leaf whose messages need no peer, since the link to the hub reads them from the
+/// log, now or later.
+fn is_queued_for_hub(room: &Room, shared: &Shared) -> bool {
+    shared.membership.leaf(room).is_some_and(|leaf| leaf.is_linked || shared.check_queue(room).is_ok())
 }
 
 /// Whether messages can wait in the outbox. A keeper, which stores a private room without being able to read
