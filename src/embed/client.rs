@@ -55,7 +55,7 @@ impl RoomClient {
     }
 
     /// Starts delivering the room's messages from `start` to the reader that [`Self::envelopes`] returned.
-    /// The reply is the cursor (the record of how far the room has been read) from which delivery continues.
+    /// The reply is the cursor from which delivery continues.
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
         let wants_retained = false;
@@ -102,8 +102,8 @@ impl RoomClient {
         self.node.stop();
     }
 
-    /// Returns a reader of the node's events that receives whole envelopes (signed messages as they travel), including
-    /// this client's own and earlier ones. While it exists, other clients can send to this room without a peer.
+    /// Returns a reader of the node's events that receives whole envelopes, including this client's own and
+    /// earlier ones. While it exists, other clients can send to this room without a peer.
     pub(crate) fn envelopes(&self) -> EventReader {
         self.node.subscribe_as_broker(self.room.clone())
     }

@@ -372,7 +372,7 @@ fn explain(reason: Reason) -> (ErrorKind, &'static str) {
         ),
         Reason::Lost => (ErrorKind::Unreachable, "one of the nodes has ended"),
         Reason::Unsupported => {
-            (ErrorKind::Unsupported, "its warren is too old, or was built without streams")
+            (ErrorKind::Unsupported, "its warren is too old, or was built without streams; upgrade it")
         }
     }
 }

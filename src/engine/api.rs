@@ -25,7 +25,6 @@ pub(crate) mod limits;
 pub(crate) mod log_page;
 mod mail;
 mod mainline;
-pub(crate) mod monitoring;
 mod outbox;
 mod paging;
 mod pairing;
@@ -117,13 +116,13 @@ pub(crate) struct Handle {
     event_bus: EventBus,
     /// The active faults. The list outlives the node.
     pub(crate) faults: FaultList,
-    /// Whether the client is an operator: a peer that controls this node, and may do less than the web page.
+    /// Whether the client is an operator, which may do less than the web page.
     is_operator: bool,
     /// Whether the client is a web page that may pair and grant permissions.
     may_grant: bool,
     /// Whether the client's access is limited: it includes neither granting permissions nor downloading
     /// files.
-    has_legacy_permissions: bool,
+    is_limited: bool,
     /// Whether the client may edit, delete and unsend the node's messages.
     may_edit: bool,
     /// Maximum size in bytes of a large payload that the node holds.
@@ -159,7 +158,7 @@ impl Handle {
                 faults: crate::base::fault_list(),
                 is_operator: false,
                 may_grant: false,
-                has_legacy_permissions: false,
+                is_limited: false,
                 may_edit: true,
                 max_large_payload_bytes: 0,
                 pages: Arc::default(),
@@ -171,7 +170,7 @@ impl Handle {
     /// If `is_limited`, the handle of a web page or an operator can neither grant permissions nor download
     /// files.
     pub(crate) fn limited(self, is_limited: bool) -> Self {
-        Handle { has_legacy_permissions: is_limited, ..self }
+        Handle { is_limited, ..self }
     }
 
     /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
@@ -224,8 +223,8 @@ impl Handle {
         Handle { stop: dummy_stop, ..self.clone() }
     }
 
-    /// Returns the user's nickname, and the user's name in the roster (member list) of a private room. This
-    /// does not wait for the node.
+    /// Returns the user's nickname, and the user's name in the roster of a private room. This does not wait
+    /// for the node.
     pub(crate) fn own_names(&self) -> [Option<Nick>; 2] {
         self.event_bus.own_names()
     }
@@ -262,7 +261,7 @@ impl Handle {
     /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
     /// This never revokes that permission.
     pub(crate) fn with_may_grant(self, may_grant: bool) -> Self {
-        let gains_permission = may_grant && !self.has_legacy_permissions;
+        let gains_permission = may_grant && !self.is_limited;
         Handle { may_grant: self.may_grant || gains_permission, ..self }
     }
 
@@ -358,7 +357,7 @@ impl Handle {
                 let why = if self.is_operator {
                     "operators cannot edit or delete messages; do that on the node's machine"
                 } else {
-                    "a token from before warren 0.4 cannot edit or delete messages; delete the file web-token, \
+                    "this token predates editing, and cannot edit or delete messages; delete the file web-token, \
                      restart the node, and open the URL that it logs"
                 };
                 Some(Refusal::NotChangeable(why.into()))

@@ -1,8 +1,8 @@
-//! Stores the large payloads of large values (blobs), and transfers them between peers.
+//! Stores large payloads (blobs), and transfers them between peers.
 //!
 //! A *large payload* does not fit into a message, which carries only a [reference](crate::base::model::large)
-//! to it. Each member pulls the large payload from one peer at a time, within its budget ([`cache`]), and so
-//! does each keeper. So a large payload enters each node once, and stays available when its author has left.
+//! to it. Each member pulls the payload from one peer at a time, within its budget ([`cache`]), and so does
+//! each keeper. So a large payload enters each node once, and stays available when its author has left.
 //!
 //! The large payload of a retained message does not expire.
 //!
@@ -61,7 +61,7 @@ use crate::{
     },
 };
 
-/// Maximum number of retained values with the same large payload that are tracked to keep it from being
+/// Maximum number of retained messages with the same large payload that are tracked to keep it from being
 /// evicted.
 const MAX_CLAIMS: usize = 16;
 

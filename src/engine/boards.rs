@@ -1,6 +1,6 @@
 //! What a node knows of test boards, and of itself as one. This module takes the time as an argument.
 //!
-//! A *board* is a node that runs the jobs of `warren exec`, in a separate process, its *runner*. A *profile*
+//! A board is a node that runs the jobs of `warren exec`, in a separate process, its runner. A *profile*
 //! has a node's tags, and says whether it is a board and whether it is busy. Profiles are shown to users, and
 //! tell a caller which devices to ask first. They may be outdated, so each device has the last word itself.
 //!

@@ -584,11 +584,23 @@ mod tests {
 
     use libp2p::identity::Keypair;
 
-    use super::{leaves::NoLeaves, *};
+    use super::{leaves::LeafEntry, *};
     use crate::{
         engine::{api::EventBus, rooms::Settings},
         net::protocols::{Streams, streams::Behaviour},
     };
+
+    struct NoLeaves;
+
+    impl LeafList for NoLeaves {
+        fn all<'a>(&'a self, _: &'a Rooms) -> Vec<LeafEntry<'a>> {
+            Vec::new()
+        }
+
+        fn names_of(&self, _: &PeerId) -> Option<(&Nick, &Nick)> {
+            None
+        }
+    }
 
     fn rooms() -> Rooms {
         let (key, streams) =

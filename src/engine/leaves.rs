@@ -149,7 +149,6 @@ impl Leaves {
         match event {
             Event::Stream(event) => return Vec::from_iter(self.on_stream(*event, rooms, now)),
             Event::Input(input) => {
-                // The bridge is the part of the rooms through which a link reads and publishes messages.
                 if let Some(mut bridge) = rooms.bridge() {
                     self.links.on_frame(input.peer, input.number, input.frame, &mut bridge);
                 }

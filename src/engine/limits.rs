@@ -77,8 +77,8 @@ pub(crate) const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 /// covers the time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
 pub(crate) const HISTORY_YOUNG: Duration = Duration::from_secs(120);
 
-/// Maximum number of peers whose nickname and mailbox (the node that stores their direct messages) are
-/// remembered for when they are away, at up to 700 bytes each.
+/// Maximum number of peers whose nickname and mailbox are remembered for when they are away, at up to 700
+/// bytes each.
 pub(crate) const MAIL_CONTACTS: usize = 256;
 
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
@@ -158,11 +158,6 @@ pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 /// `STREAM_BURST` streams.
 pub(crate) const DHT_QUERY_BURST: u32 = 12;
 
-/// Minimum interval between the announcements of a node whose addresses have changed.
-///
-/// The addresses of a relay or an interface change within milliseconds of each other.
-pub(crate) const DHT_PROVIDE_LEAST: Duration = Duration::from_millis(500);
-
 const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs());
 
 const _: () = assert!(DHT_LOOKUP_FIRST.as_secs() < DHT_LOOKUP_MOST.as_secs());
@@ -171,9 +166,8 @@ const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs()
 
 // ---- ports --------------------------------------------------------------------------------------
 
-/// Maximum number of channels (forwarded connections) in a tunnel between two nodes that announce their
-/// capacity. Each channel needs a file descriptor. One service gets up to 1,205 of them, so that a busy port
-/// leaves channels for the others.
+/// Maximum number of channels in a tunnel. Each channel needs a file descriptor. One service gets up to 1,205
+/// of them, so that a busy port leaves channels for the others.
 pub(crate) const TUNNEL_PLACES: usize = 1280;
 
 /// Number of channels of a service that get the full initial window, and are served even while file
@@ -184,7 +178,3 @@ pub(crate) const SERVICE_CHANNELS: usize = 32;
 pub(crate) const PORT_SENDERS: usize = 1024;
 
 // ---- monitoring ---------------------------------------------------------------------------------
-
-/// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
-/// caches a missing name for 5 s.
-pub(crate) const READY_ALONE_DELAY: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
-//! Meeting without a server: nodes that share a secret find each other in BitTorrent's mainline DHT, and then
-//! punch through their NATs without a relay.
+//! Meeting without a server: nodes that share a secret find each other in the mainline DHT, and then punch
+//! through their NATs without a relay.
 //!
-//! A *slot* is one mutable item of the DHT, identified by a public key. A node *calls* a peer by writing a
+//! A *slot* is one mutable item of the DHT, identified by a public key. A node calls a peer by writing a
 //! record that asks for an answer.
 //!
 //! For each shared secret, or [`Relation`](crate::base::model::relation::Relation), a node publishes an

@@ -80,7 +80,7 @@ use self::{
     leaf_links::LeafLinks,
     listening::Listening,
     monitoring::Readiness,
-    payloads::LargeValues,
+    payloads::LargePayloads,
     pings::Pings,
     relaying::Relaying,
     reload::Reloads,
@@ -104,7 +104,6 @@ use crate::{
     engine::{
         api::{
             Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
-            monitoring::Monitoring,
         },
         boards::Boards,
         direct::Mail,
@@ -146,7 +145,7 @@ pub(crate) struct Node {
     /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
     /// The large payloads, which do not fit into a message, so that peers fetch them separately.
-    large_values: LargeValues,
+    large_values: LargePayloads,
     /// The links between leaves and their hub.
     leaves: LeafLinks,
     /// Detects silent members quickly, with `--offline-after`.
@@ -161,7 +160,7 @@ pub(crate) struct Node {
     contacts: Contacts,
     /// Makes two nodes contacts by a short code.
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
-    /// Finds peers through BitTorrent's mainline DHT.
+    /// Finds peers through the mainline DHT.
     meeting: Meeting,
     /// Direct messages.
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
@@ -281,7 +280,7 @@ impl Node {
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
         let rooms =
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
-        let large_values = LargeValues::new(config, &rooms, &streams, now);
+        let large_values = LargePayloads::new(config, &rooms, &streams, now);
         let handle = handle.with_largest_payload(large_values.max_large_payload_bytes());
         let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
@@ -531,7 +530,7 @@ impl Node {
         } else {
             Vec::new()
         };
-        // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
+        // Large payloads are polled twice: they pass confirmations to the rooms, and the rooms then pass
         // references to large payloads back.
         Account::Payloads.switch();
         self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
@@ -688,19 +687,6 @@ impl Node {
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }
-    }
-
-    fn monitoring(&self) -> Result<Arc<Monitoring>, Refusal> {
-        let fleet = &self.reloads.config().tunnels.fleet;
-        let refused = self.swarm.behaviour().relay_refusals();
-        monitoring::collect(
-            &self.devices(),
-            &self.rooms,
-            self.leaves.is_hub(),
-            fleet,
-            &self.relaying,
-            refused,
-        )
     }
 
     fn check_ready(&mut self) -> Result<(), Refusal> {

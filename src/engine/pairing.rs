@@ -185,9 +185,7 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// Opens a pairing. `greeting` has three lines: this node's name, the permissions that it grants, and an
-    /// invitation, if any. The other end receives it after proving that it knows the code. A fourth line is
-    /// added here, which announces that this version sends receipts.
+    /// Opens a pairing. The other end receives `greeting` after proving that it knows the code.
     pub(crate) fn open(
         &mut self,
         code: &Code,
@@ -195,7 +193,7 @@ impl Pairing {
         greeting: String,
         client: u32,
     ) -> &mut OpenPairing {
-        let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
+        let end = LocalEnd::new(code, greeting);
         let with = if request.code.is_some() { With::Host } else { With::Guests };
         self.latest_number = self.latest_number.wrapping_add(1);
         self.open.push(OpenPairing {
@@ -356,11 +354,9 @@ impl Pairing {
             }
             if is_host {
                 let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
-                // The fourth line of the greeting says whether the guest's version sends receipts. If one is
-                // due but missing, wait until the deadline: the guest may repeat the exchange, which cancels
-                // this task.
-                let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
-                if io_timeout(EXCHANGE_TIMEOUT, confirmation).await.is_err() && has_receipts {
+                // Without a receipt for a stored contact, wait until the deadline: the guest may repeat the
+                // exchange, which cancels this task.
+                if io_timeout(EXCHANGE_TIMEOUT, confirmation).await.is_err() && outcome.contact.is_some() {
                     Delay::new(deadline.saturating_duration_since(Instant::now())).await;
                     outcome.message +=
                         "\nthe other end has not confirmed this; if it reports a failure, pair again";

@@ -122,8 +122,8 @@ pub(crate) fn raise_file_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised_file_limit(limit)), ..limit });
 }
 
-/// Returns how many peers a relay or a hub (a node through which small devices reach a room) can serve
-/// besides the connections that any node has. Each peer needs a descriptor if it uses TCP.
+/// Returns how many peers a relay or a hub can serve besides the connections that any node has. Each peer
+/// needs a descriptor if it uses TCP.
 pub(crate) fn max_served_peers() -> usize {
     served_peers_within(raised_file_limit(getrlimit(Resource::Nofile)))
 }

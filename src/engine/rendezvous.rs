@@ -46,6 +46,11 @@ const JITTER_SHARE: f64 = 0.2;
 /// Rate limit for the queries of all rooms together.
 const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
 
+/// Minimum interval between the announcements of a node whose addresses have changed.
+///
+/// The addresses of a relay or an interface change within milliseconds of each other.
+const DHT_PROVIDE_LEAST: Duration = Duration::from_millis(500);
+
 /// The rooms of this node, with the times of their next queries.
 pub(crate) struct Rendezvous {
     /// A pairing, in which two nodes find each other by a short code, counts as a room too. The table is
@@ -144,7 +149,7 @@ impl RoomTasks {
 
     /// Returns the minimum interval before a query is repeated because its content has changed.
     fn min_repeat_interval(&self, steady_interval: Duration) -> Duration {
-        if self.is_satisfied { steady_interval } else { limits::DHT_PROVIDE_LEAST }
+        if self.is_satisfied { steady_interval } else { DHT_PROVIDE_LEAST }
     }
 }
 
@@ -498,7 +503,7 @@ mod tests {
         rendezvous.moved(now);
         rendezvous.done(provide, true, now, 0.0);
         assert_eq!(rendezvous.next(now), None, "not that often");
-        let later = now + limits::DHT_PROVIDE_LEAST;
+        let later = now + DHT_PROVIDE_LEAST;
         assert_eq!((rendezvous.next_due(), rendezvous.next(later)), (Some(later), Some(provide)));
         rendezvous.done(provide, true, later, 0.0);
         assert!(rendezvous.next_due().is_some_and(|due| due > later + limits::DHT_LOOKUP_FIRST));
@@ -513,8 +518,8 @@ mod tests {
         let provide = rendezvous.next(now + moment).expect("second");
         rendezvous.done(lookup, true, now + moment, 0.0);
         rendezvous.done(provide, true, now + 2 * moment, 0.0);
-        assert_eq!(rendezvous.next_due(), Some(now + limits::DHT_PROVIDE_LEAST));
-        assert_eq!(rendezvous.next(now + limits::DHT_PROVIDE_LEAST), Some(lookup));
+        assert_eq!(rendezvous.next_due(), Some(now + DHT_PROVIDE_LEAST));
+        assert_eq!(rendezvous.next(now + DHT_PROVIDE_LEAST), Some(lookup));
     }
 
     #[test]

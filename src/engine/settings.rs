@@ -127,7 +127,7 @@ pub(crate) struct Config {
     /// The secrets of the private rooms among `rooms`.
     pub(crate) secrets: Vec<(Room, Secret)>,
     /// The peers that have issued the invitations to `rooms`, if an invitation says that its issuer can be
-    /// found in BitTorrent's mainline DHT.
+    /// found in the mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The addresses among `bootstrap` that come only from invitations.
     pub(crate) invitation_addrs: Vec<Multiaddr>,
@@ -141,7 +141,7 @@ pub(crate) struct Config {
     pub(crate) lan: Vec<Prefix>,
     /// The DHT in which to find the members of rooms, if any.
     pub(crate) dht: Option<DhtNetwork>,
-    /// BitTorrent's mainline DHT.
+    /// The use of the mainline DHT.
     pub(crate) mainline: MainlineConfig,
     /// Request port mappings from the router.
     pub(crate) portmap: bool,

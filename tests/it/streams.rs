@@ -1,5 +1,8 @@
 //! Peers that open streams of warren's small protocols and are silent do not keep others from being served.
 
+#[cfg(all(feature = "pairing", feature = "transfers"))]
+mod too_old;
+
 use std::{
     pin::{Pin, pin},
     task::{Context, Poll},

@@ -54,7 +54,7 @@ struct Client(Silent, Box<dyn Duplex>);
 impl Client {
     fn offer(to: &Node, key: &Keypair, token: u64, name: &[u8], size: u64) -> Self {
         let mut peer = smol::block_on(Silent::dial_as(key, &to.addr));
-        let stream = smol::block_on(peer.open("/warren/file/1.0.0"));
+        let stream = smol::block_on(peer.open("/warren/file/2.0.0"));
         let mut client = Client(peer, Box::new(stream));
         client.write(token, name, size);
         client
@@ -62,13 +62,15 @@ impl Client {
 
     /// Another offer on the same connection.
     fn again(&mut self, token: u64, name: &[u8], size: u64) -> &mut Self {
-        self.1 = Box::new(smol::block_on(self.0.open("/warren/file/1.0.0")));
+        self.1 = Box::new(smol::block_on(self.0.open("/warren/file/2.0.0")));
         self.write(token, name, size);
         self
     }
 
     fn write(&mut self, token: u64, name: &[u8], size: u64) {
-        let offer = [&[0][..], &token.to_be_bytes(), &size.to_be_bytes(), &[name.len() as u8], name].concat();
+        let head = [&[0][..], &token.to_be_bytes(), &size.to_be_bytes(), &[name.len() as u8]].concat();
+        // An ordinary file, without a time.
+        let offer = [&head[..], name, b"\0\x80", &[0; 7]].concat();
         // The node may have refused already.
         let _ = smol::block_on(self.0.drive(self.1.write_all(&offer)));
     }
@@ -382,11 +384,11 @@ fn offers_have_a_rate_and_muting_stops_them() {
     assert_eq!(client.reply(), Some((TOO_LARGE, 0)));
     let is_busy = |token: u64| {
         client.again(token, b"f", 1);
-        let mut other = smol::block_on(client.0.open("/warren/file/1.0.0"));
+        let mut other = smol::block_on(client.0.open("/warren/file/2.0.0"));
         if token <= limits::FILE_OFFER_BURST.into() {
             reaches(&mut bob, token as u32, "offered");
         }
-        let withdrawal = [&[1][..], &token.to_be_bytes(), &1u64.to_be_bytes(), b"\x01f"].concat();
+        let withdrawal = [&[1][..], &token.to_be_bytes(), &1u64.to_be_bytes(), b"\x01f", &[0; 9]].concat();
         smol::block_on(client.0.drive(other.write_all(&withdrawal))).expect("it reads");
         client.reply() == Some((BUSY, 0))
     };

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     base::{features, logs, timeout::timeout},
-    engine::api::{Handle, Snapshot, typed::Counters},
+    engine::api::{Handle, Snapshot},
 };
 
 /// The listening server.
@@ -93,24 +93,8 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 /// Returns this node's metrics as OpenMetrics text, or `None` if the node does not answer. Encoding cannot
 /// fail, since it writes to a string.
 async fn own_metrics(handle: &Handle) -> Option<String> {
-    // `Snapshot` was released in version 0.2 and cannot get new fields, so newer metrics need further
-    // requests. For each room, `lost` counts the missing messages, and `reaches` says how much history the
-    // node has.
-    let Counters { lost, reaches, mainline } =
-        timeout(limits::SNAPSHOT_TIMEOUT, handle.counters()).await?.ok()?;
-    // The faults are the problems that the node currently reports.
-    let faults = handle.faults.active(Instant::now());
-    let monitoring = timeout(limits::SNAPSHOT_TIMEOUT, handle.monitoring()).await?.ok()?;
-    encode::encode(
-        snapshot(handle).await?,
-        lost,
-        reaches,
-        monitoring,
-        mainline,
-        faults,
-        process::Usage::now(),
-    )
-    .ok()
+    let snapshot = snapshot(handle).await?;
+    encode::encode(snapshot, handle.faults.active(Instant::now()), process::Usage::now()).ok()
 }
 
 /// Responds with OpenMetrics text, converted to the older format unless the client accepts OpenMetrics.

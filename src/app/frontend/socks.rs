@@ -140,7 +140,7 @@ pub(super) fn request(bytes: &[u8]) -> Parsed<Service> {
 fn named_service(name: &str, port: u16) -> Result<Service, String> {
     match name.trim_matches(['[', ']']).parse() {
         Ok(ip) => Ok(tcp_port(ip, port)),
-        Err(_) => LanService::host(name, port).map(|host| Service::lan(&host)),
+        Err(_) => LanService::host(name, port).map(Service::Lan),
     }
 }
 

@@ -51,7 +51,7 @@ impl Handle {
                     return Err(Refusal::LocalOnly);
                 }
                 // A limited client, which is a web page or an operator, may not download.
-                ClientTask::Download { .. } if self.has_legacy_permissions => {
+                ClientTask::Download { .. } if self.is_limited => {
                     let remedy = if self.is_operator {
                         "run 'warren allow PEER operator'"
                     } else {

@@ -75,7 +75,7 @@ pub(crate) enum Command {
     /// large payload.
     Send { room: Option<Room>, content: Content },
     /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
-    /// after [`SEND_MESSAGES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
+    /// after [`SEND_MESSAGES_TIME`](crate::engine::api::limits::SEND_MESSAGES_TIME).
     SendMessages { room: Option<Room>, messages: Vec<Content> },
     /// Send data of any size as a large payload. The media type and the file name may be empty. Unless
     /// `is_original`, an attachment loses its location.
@@ -191,8 +191,7 @@ pub(crate) enum Command {
         joins_batches: bool,
         filter: Option<SubjectFilter>,
     },
-    /// Wait until the neighbours in a room (the members that are connected to this node) have the latest
-    /// `lines` messages that this node has sent there.
+    /// Wait until the neighbours in a room have the latest `messages` that this node has sent there.
     Confirm { room: Option<Room>, messages: u32 },
     /// Fail if the node has dropped messages that this client has queued in a room.
     ConfirmQueued(Room),
@@ -385,12 +384,6 @@ pub(crate) enum Answer {
         stats: Box<Stats>,
         /// The total bytes received and sent.
         traffic: Bytes,
-        /// The number of messages that were reported as lost in each room.
-        lost: Vec<(Room, u64)>,
-        /// How far back the history of each room reaches.
-        reaches: Vec<(Room, HistoryExtent)>,
-        /// `None`: the mainline DHT is off.
-        mainline: Option<Box<MainlineStatus>>,
     },
     /// To `Command::Status`.
     Status {

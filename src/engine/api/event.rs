@@ -66,8 +66,7 @@ pub(crate) enum Event {
         peer: Option<PeerId>,
         nick: Option<Nick>,
         count: u32,
-        /// Whether `nick` names a leaf: a device that takes part in the room through one member, its hub.
-        /// `peer` is then that hub.
+        /// Whether `nick` names a leaf. `peer` is then its hub.
         is_of_leaf: bool,
     },
     /// For a client that follows a room: a gap or an event with one message, and the cursor's step past it.
@@ -78,8 +77,8 @@ pub(crate) enum Event {
     /// Within [`Event::At`], for a client that follows a room with a filter: the cursor has passed messages of
     /// this author that the filter has rejected.
     Passed { room: Room, peer: PeerId },
-    /// For a client that follows a room with its retained messages (the current value of each subject): the
-    /// client has received all those that the node had at the start.
+    /// For a client that follows a room with its retained messages: the client has received all those that
+    /// the node had at the start.
     RetainedEnd(Room),
     /// For the MQTT server: a message of the room that it follows.
     Envelope(Box<WholeEnvelope>),

@@ -237,30 +237,30 @@ impl Feed {
     }
 
     /// Whether the reader has yet to receive a message.
-    pub(crate) fn wants(&self, message: &MessageInfo) -> bool {
+    pub(crate) fn wants(&self, info: &MessageInfo) -> bool {
         // The cursor has passed this message without reading it. The reader wants it if a gap has reported it
         // as lost, or if it does not precede the follower's beginning.
-        if let Some(range) = self.cursor.skipped.find(message.end) {
+        if let Some(range) = self.cursor.skipped.find(info.end) {
             return range.is_gap
-                || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(message));
+                || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(info));
         }
         let Some(start_point) = self.start_point() else { return true };
-        let is_unread = self.next_number_in(message.end).is_none_or(|next| next < message.end.next.number);
+        let is_unread = self.next_number_in(info.end).is_none_or(|next| next < info.end.next.number);
         // Once the reader has received a message of a run, it wants all later messages, whatever their times.
-        is_unread && (self.has_begun_run(message.end) || start_point.wants(message))
+        is_unread && (self.has_begun_run(info.end) || start_point.wants(info))
     }
 
-    /// Whether the reader has received a message of the run of `line`, or has to receive all further messages
+    /// Whether the reader has received a message of the run of `end`, or has to receive all further messages
     /// of that run for another reason.
-    fn has_begun_run(&self, message: Position) -> bool {
-        let run = self.cursor.position(message.author, message.next.run);
+    fn has_begun_run(&self, end: Position) -> bool {
+        let run = self.cursor.position(end.author, end.next.run);
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
 
     /// Moves the cursor past an unwanted message, so that nothing up to there counts as missed. The position
     /// gets no time, which records that the reader has read nothing of the run.
-    pub(crate) fn leave_out(&mut self, message: Position, now: Timestamp) {
-        self.advance_cursor(Position { time: Timestamp::default(), ..message }, now);
+    pub(crate) fn leave_out(&mut self, end: Position, now: Timestamp) {
+        self.advance_cursor(Position { time: Timestamp::default(), ..end }, now);
     }
 
     /// Prepares for the cursor's first position in a run. If the reader wants late messages, the messages
@@ -274,13 +274,13 @@ impl Feed {
 
     /// Whether the cursor has no position in the run of a message, and cannot have lost one. An author's
     /// `horizon` is set if the reader may have read earlier runs of that author which have no position.
-    fn has_read_nothing_of(&self, message: Position) -> bool {
-        self.next_number_in(message).is_none()
+    fn has_read_nothing_of(&self, end: Position) -> bool {
+        self.next_number_in(end).is_none()
             && !self.cursor.has_forgotten
-            && self.cursor.horizon(message.author).is_none()
+            && self.cursor.horizon(end.author).is_none()
     }
 
-    /// Records the `lines` messages before a position as skipped, if the reader wants late messages.
+    /// Records the `messages` messages before a position as skipped, if the reader wants late messages.
     fn record_skipped(&mut self, Position { author, next, .. }: Position, messages: u32, is_gap: bool) {
         if self.cursor.wants_late && next.run != 0 {
             let numbers = next.before(messages).number..next.number;
@@ -317,11 +317,11 @@ impl Feed {
     /// Whether a follower had begun by `offset`, and would want a message of the run of `head` that was
     /// written at the time `written_by`.
     pub(crate) fn was_present_for(&self, head: &Batch, offset: u64, written_by: Steady) -> bool {
-        let message =
-            MessageInfo { end: MessageInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }
+        let info =
+            MessageInfo { end: MessageInfo::of(head, None).end, ..first_message_at(head, Some(offset)) }
                 .redated_to(written_by);
         self.start_point()
-            .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&message))
+            .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&info))
     }
 
     /// Records that the follower was present for the run of `head` from message `number` on, so that missing
@@ -399,7 +399,7 @@ impl Feed {
             .follower
             .as_ref()
             .is_some_and(|follower| u64::from(batch.place.number) <= follower.skipped_offsets);
-        let first = first_line_at(batch, if may_have_skipped_start { self.bookmark } else { None });
+        let first = first_message_at(batch, if may_have_skipped_start { self.bookmark } else { None });
         // Without a position in the run, the start point decides where the reader begins. But a cursor that
         // has forgotten positions may have read the run, so then nothing is missing, unless it was skipped.
         let may_have_read_run = self.cursor.has_forgotten && !may_have_skipped_start;
@@ -420,21 +420,21 @@ impl Feed {
             return;
         }
         let Appended { batch, gap, written_by, is_continued, unseen_until, offset, .. } = delivery.appended;
-        let message = MessageInfo::of(batch, *offset);
-        let is_wanted = self.wants(&message);
+        let info = MessageInfo::of(batch, *offset);
+        let is_wanted = self.wants(&info);
         let offset = match *offset {
             Some(offset) if is_wanted || batch.messages == 0 => offset,
-            _ => return self.offer_unwanted(delivery, &message, queue),
+            _ => return self.offer_unwanted(delivery, &info, queue),
         };
         let has_caught_up = self.follower.as_ref().is_none_or(|follower| follower.has_caught_up);
         let is_new_run = || {
             batch.place.run != 0
-                && self.next_number_in(message.end).is_none()
-                && self.cursor.skipped.find(message.end).is_none()
+                && self.next_number_in(info.end).is_none()
+                && self.cursor.skipped.find(info.end).is_none()
                 && !unseen_until.is_some_and(|until| self.misses_start(batch, until))
         };
         let wants_batch_or_gap = if *gap > 0 {
-            self.wants(&message.redated_to(*written_by))
+            self.wants(&info.redated_to(*written_by))
         } else {
             is_wanted && batch.messages > 0
         };
@@ -449,7 +449,7 @@ impl Feed {
             };
 
             let first = Position::new(
-                message.end.author,
+                info.end.author,
                 Timestamp::before_run(batch.place.run),
                 SequenceNumber { number: number.unwrap_or(batch.place.number), ..batch.place },
             );
@@ -565,7 +565,7 @@ impl Feed {
         queue: &mut Queue,
     ) {
         let count = self.missed_messages_before(batch);
-        let first = first_line_at(batch, Some(offset));
+        let first = first_message_at(batch, Some(offset));
         if count == 0 && !batch.is_cut {
             return;
         }
@@ -645,12 +645,12 @@ impl Feed {
     fn queue_batch(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let batch = &delivery.appended.batch;
         let now = delivery.now;
-        let message = MessageInfo::of(batch, delivery.appended.offset);
+        let info = MessageInfo::of(batch, delivery.appended.offset);
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
             delivery.push_without_cursor(queue);
-            return self.advance_cursor(message.end, now);
+            return self.advance_cursor(info.end, now);
         };
-        let end = Position { mark: Mark { log, offset: delivery.mark }, ..message.end };
+        let end = Position { mark: Mark { log, offset: delivery.mark }, ..info.end };
         if batch.messages > 0 && self.cursor.skipped.find(end).is_some() {
             return self.queue_late_messages(delivery, end, queue);
         }
@@ -667,7 +667,7 @@ impl Feed {
         if queue.is_broker() {
             delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), queue);
         } else if !self.is_withheld_as_outdated(delivery) {
-            self.queue_unread_messages(delivery, &MessageInfo { end, ..message }, is_late, queue);
+            self.queue_unread_messages(delivery, &MessageInfo { end, ..info }, is_late, queue);
         }
         self.cursor.advance(end, now);
     }
@@ -770,13 +770,13 @@ impl Feed {
         self.cursor.of_author(end.author).filter(was_read_in_other_run).any(is_in_later_run)
     }
 
-    /// Returns the number of the reader's next message in the run of `line`, if the cursor has a position
+    /// Returns the number of the reader's next message in the run of `end`, if the cursor has a position
     /// there.
-    fn next_number_in(&self, message: Position) -> Option<u32> {
-        if message.next.run == 0 {
+    fn next_number_in(&self, end: Position) -> Option<u32> {
+        if end.next.run == 0 {
             return None;
         }
-        self.cursor.position(message.author, message.next.run).map(|read| read.next.number)
+        self.cursor.position(end.author, end.next.run).map(|read| read.next.number)
     }
 
     /// Returns the number of messages that a batch adds to [`Self::undelivered_count`].
@@ -816,6 +816,6 @@ fn was_crash_reported(cursor: &Cursor, start_point: &StartPoint, author: Author,
 
 /// Describes the first message of a batch's run. `offset` is where in the log the node missed that message,
 /// if it did.
-fn first_line_at(batch: &Batch, offset: Option<u64>) -> MessageInfo {
+fn first_message_at(batch: &Batch, offset: Option<u64>) -> MessageInfo {
     MessageInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..MessageInfo::first_of(batch) }
 }

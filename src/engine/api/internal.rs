@@ -12,7 +12,6 @@ use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
     mail::Direct,
-    monitoring::Monitoring,
     payload::PayloadCommand,
     reply,
     search::Search,
@@ -49,7 +48,6 @@ pub(crate) enum InternalRequest {
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
     /// Returns the retained payloads for these hashes of subjects.
     Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
-    Monitoring(Responder<Arc<Monitoring>>),
     Ready(Responder<()>),
     Board(Box<BoardRequest>),
 }
@@ -107,7 +105,6 @@ impl InternalRequest {
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
-            Self::Monitoring(responder) => responder.send(Err(refusal)),
             // Dropping a responder reports that the node has ended.
             Self::Board(_) => {}
         }
@@ -168,11 +165,6 @@ impl Handle {
     /// Returns the retained payload for each hash of a subject. It is empty if the subject has none.
     pub(crate) async fn payloads(&self, room: Room, subjects: Vec<u64>) -> Result<Vec<Vec<u8>>, Refusal> {
         self.call(|responder| InternalRequest::Payloads(room, subjects, responder)).await
-    }
-
-    /// Returns the numbers that only the metrics show.
-    pub(crate) async fn monitoring(&self) -> Result<Arc<Monitoring>, Refusal> {
-        self.call(InternalRequest::Monitoring).await
     }
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.

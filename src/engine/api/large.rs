@@ -33,8 +33,7 @@ use crate::{
 pub(super) enum Prepared {
     /// The node has to carry out this command.
     Command(Command),
-    /// The node holds the large payload of a large payload, and has yet to publish the data that refers to
-    /// it.
+    /// The node holds the large payload, and has yet to publish the data that refers to it.
     Held(Room, LargePayload, Data),
     /// The command is done. Its answer only has to stay in order with the client's other answers.
     Answered(Box<Answer>),
@@ -51,8 +50,7 @@ impl Handle {
         Handle { max_large_payload_bytes: largest_payload, ..self }
     }
 
-    /// Waits until the node has the large payload of a large payload. This neither blocks nor waits for other
-    /// commands.
+    /// Waits until the node has a large payload. This neither blocks nor waits for other commands.
     ///
     /// # Errors
     /// [`Refusal::TooLarge`] if the large payload exceeds this node's budget, and [`Refusal::NoPayload`] if
@@ -66,7 +64,7 @@ impl Handle {
         self.find_payload(room, large, may_fetch)
     }
 
-    /// Like [`Self::body`], but unless `may_fetch`, fails at once if the node lacks the large payload.
+    /// Like [`Self::payload`], but unless `may_fetch`, fails at once if the node lacks the large payload.
     pub(crate) fn find_payload(
         &self,
         room: Room,
@@ -80,7 +78,7 @@ impl Handle {
         let node = self.clone();
         let key = large.key;
         let command = PayloadCommand::Get(room, large.clone(), may_fetch);
-        Box::pin(async move { Ok(LargePayload { key, ..node.request_body(command).await? }) })
+        Box::pin(async move { Ok(LargePayload { key, ..node.request_payload(command).await? }) })
     }
 
     /// Does the client's part of a command that needs preparation, and returns what remains for the node.
@@ -124,7 +122,7 @@ impl Handle {
 
     /// Like [`Self::hold_as_payload`], but also stores the large payload, for a client that sends the
     /// reference in a message of its own. Returns the large payload and the data that refers to it, or `None`
-    /// if the payload needs no large payload.
+    /// if the payload fits into a message.
     pub(crate) fn store_as_payload(
         &self,
         command: Command,
@@ -133,7 +131,7 @@ impl Handle {
             let Prepared::Held(room, payload, data) = self.hold_as_payload(command).await? else {
                 return Ok(None);
             };
-            self.request_body(PayloadCommand::Store(room, payload.clone())).await?;
+            self.request_payload(PayloadCommand::Store(room, payload.clone())).await?;
             Ok(Some((payload, data)))
         })
     }
@@ -159,7 +157,7 @@ impl Handle {
             }
             if size > most {
                 // `Refused` only counts the rejection. It has no answer, so the result is always an error.
-                let _ = self.request_body(PayloadCommand::Refused).await;
+                let _ = self.request_payload(PayloadCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
@@ -206,7 +204,7 @@ impl Handle {
             let subject_hash = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
             let payload =
-                self.request_body(PayloadCommand::Hold(room.clone(), payload, subject_hash)).await?;
+                self.request_payload(PayloadCommand::Hold(room.clone(), payload, subject_hash)).await?;
             Ok(Prepared::Held(room, LargePayload { key, ..payload }, data))
         })
     }
@@ -220,8 +218,7 @@ impl Handle {
     }
 }
 
-/// Rejects a large payload that contains a recovery code: the secret that makes any node an owner of a
-/// private room.
+/// Rejects a large payload that contains a recovery code.
 async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(Refusal::RecoveryCode);

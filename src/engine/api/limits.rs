@@ -22,7 +22,7 @@ pub(crate) const PART_BYTES: usize = 4 * PAYLOAD_PIECE_BYTES;
 pub(crate) const SENDS: usize = 128;
 
 /// Maximum size of a message that a frontend sends without waiting for earlier answers, in bytes. A few
-/// longer messages already fill an envelope, the signed unit in which a batch of messages travels.
+/// longer messages already fill an envelope.
 pub(crate) const SEND_BYTES: usize = 1024;
 
 /// Time after which a command that sends several messages is answered even if it has sent only some of them,

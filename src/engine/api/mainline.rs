@@ -1,4 +1,4 @@
-//! The state of the client for BitTorrent's mainline DHT, as `status` and the metrics show it.
+//! The state of the client for the mainline DHT, as `status` and the metrics show it.
 
 use std::net::SocketAddr;
 

@@ -26,8 +26,7 @@ pub(crate) struct OutboxMessage {
 pub(crate) enum OutboxState {
     /// Not delivered yet. There is a reason unless the message is simply in transit.
     Waiting(Option<&'static str>),
-    /// The message has reached another member, or a keeper: a node that stores a private room's history but
-    /// cannot read it.
+    /// The message has reached another member, or a keeper.
     Delivered,
     /// The user has withdrawn the message, or has left the room.
     Dropped,

@@ -20,7 +20,7 @@ pub(crate) struct PairRequest {
     pub(crate) permissions: Vec<Permission>,
     /// A private room to which the other machine is admitted.
     pub(crate) room: Option<Room>,
-    /// The other machine's name in the roster (member list) of that room.
+    /// The other machine's name in the roster of that room.
     pub(crate) roster_name: Option<RosterName>,
     /// How long to wait for the other machine.
     pub(crate) wait: Duration,

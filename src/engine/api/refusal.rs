@@ -20,8 +20,7 @@ pub(crate) enum Refusal {
     NotInRoom(Room),
     #[error("in no room; join one first")]
     NoRoom,
-    /// The command names no room, and would default to the lobby, the public room that strangers read. The
-    /// text lists the node's rooms.
+    /// The command names no room, and would default to the lobby. The text lists the node's rooms.
     #[error(
         "no room is named, and strangers read the lobby; name one with --room, or with /join in a chat: {0}"
     )]
@@ -79,7 +78,7 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
-    /// The message contains a recovery code, the secret that makes any node an owner of a private room.
+    /// The message contains a recovery code.
     #[error(
         "not sent: this has a recovery code, which is only for 'warren recover'; if a part of it was sent, replace the code"
     )]
@@ -158,14 +157,13 @@ pub(crate) enum Refusal {
     /// send such a message again.
     #[error("not stored, so this does not outlast the node: {0}")]
     NotStored(String),
-    /// The command comes from the web page or from an operator, a peer that controls this node from another
-    /// machine.
+    /// The command comes from the web page or from an operator.
     #[error("the page and operators cannot give this command; give it on the node's machine")]
     LocalOnly,
     /// A remote client has tried to remove an owner of a private room.
     #[error("{0} is an owner; remove it on the node's machine")]
     OwnerFromAfar(PeerId),
-    /// The use of BitTorrent's mainline DHT cannot be changed. The text says why.
+    /// The use of the mainline DHT cannot be changed. The text says why.
     #[error("{0}")]
     Mainline(&'static str),
     #[error("the node gave an unexpected answer; this is a bug in warren")]

@@ -34,8 +34,8 @@ pub(crate) struct Request {
     pub(crate) answer: AnswerSender,
     /// The number of the client that has sent the command.
     pub(crate) client: u32,
-    /// Whether the command comes from the web page or from an operator, a peer that controls this node. These
-    /// clients can neither name a path of this machine nor grant a permission.
+    /// Whether the command comes from the web page or from an operator. These clients can neither name a path
+    /// of this machine nor grant a permission.
     pub(crate) is_remote: bool,
     /// Whether the command comes from a page that may grant permissions, and is not `is_remote` for that reason.
     pub(crate) is_granting_page: bool,

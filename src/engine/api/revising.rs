@@ -46,7 +46,7 @@ pub(crate) enum MessageSelector {
 pub(crate) struct FoundMessage {
     pub(crate) room: Room,
     pub(crate) message: Message,
-    /// The message's envelope (its signed form), as the history stores it.
+    /// The message's envelope, as the history stores it.
     pub(crate) data: Arc<[u8]>,
     /// How many edits and deletions the node had sent before the lookup. After another one, `data` may be
     /// outdated.

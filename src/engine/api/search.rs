@@ -9,7 +9,7 @@ use crate::base::{
 };
 
 /// Total size of the hits at which a search stops, in bytes. JSON's escapes can make them six times as large.
-/// Even then the answer fits into the message that is sent to an operator, a peer that controls this node.
+/// Even then the answer fits into the message that is sent to an operator.
 const SEARCH_HIT_BYTES: usize = 128 * 1024;
 
 /// A search, and what it has found so far.
@@ -33,8 +33,8 @@ pub(crate) struct Search {
 /// A position between two messages of the history. Unlike a time, it can lie within a millisecond.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bookmark {
-    /// Identifies the last envelope (a signed batch of messages) that was scanned completely: the time that
-    /// users are shown for it, its timestamp, and its ID.
+    /// Identifies the last envelope that was scanned completely: the time that users are shown for it, its
+    /// timestamp, and its ID.
     pub(crate) before: (u64, Timestamp, MessageId),
     /// How many messages of the next older envelope were scanned already, counted from its end.
     pub(crate) messages: u32,

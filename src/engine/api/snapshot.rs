@@ -3,10 +3,11 @@
 use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;
 
-use super::{Handle, Stats};
+use super::{Handle, MainlineStatus, Stats};
 pub(crate) use crate::base::metrics::{Histogram, RoomCounts};
 use crate::{
-    base::model::Room,
+    base::model::{HistoryExtent, Room},
+    engine::relay_services::Refusals,
     net::{
         named_hosts::NamedHost,
         nat::report::{NatSummary, StunCounts},
@@ -62,6 +63,34 @@ pub(crate) struct Snapshot {
     pub named: Vec<NamedHost>,
     /// STUN requests and responses since the start; `None` without STUN.
     pub stun: Option<StunCounts>,
+    /// The number of messages that were reported as lost in each room.
+    pub lost: Vec<(Room, u64)>,
+    pub history_extents: Vec<(Room, HistoryExtent)>,
+    /// `None` while the mainline DHT is off.
+    pub mainline: Option<Box<MainlineStatus>>,
+    /// This node's leaves, and the other members of the rooms that `--fleet` names.
+    pub devices: Vec<MonitoredDevice>,
+    /// The number of devices that wait for approval as leaves.
+    pub waiting_leaves: usize,
+    /// The number of registrations at this relay's rendezvous point.
+    pub registrations: usize,
+    /// How often this relay has refused each kind of request.
+    pub refusals: Refusals,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MonitoredDevice {
+    pub(crate) room: Room,
+    pub(crate) peer: String,
+    pub(crate) name: String,
+    /// The device's version of warren, if it is known.
+    pub(crate) version: Option<String>,
+    /// The time of the latest contact, in seconds since 1970, or 0 if there was none.
+    pub(crate) last_seen: u32,
+    /// The number of messages that the device had yet to send when it last reported.
+    pub(crate) backlog: Option<u64>,
+    /// Whether the hub has unacknowledged messages for the device. `None` unless the device is a leaf.
+    pub(crate) awaits_commands: Option<bool>,
 }
 
 /// The counters of a room.

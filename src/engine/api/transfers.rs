@@ -38,8 +38,6 @@ pub(crate) struct UploadDetails {
 /// The error texts that `send-file` recognizes, in order to continue in another way.
 pub(crate) mod obstacle {
     pub(crate) const TOO_LARGE: &str = "the peer allows only smaller files";
-    pub(crate) const TOO_OLD: &str =
-        "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
     /// The prefix of `Transfer::cause` for a folder that has arrived with missing or renamed entries.
     pub(crate) const PARTIAL: &str = "arrived with exceptions: ";

@@ -132,7 +132,7 @@ pub(crate) enum Reason {
     /// The peer does not speak the protocol, or violates it.
     Unsupported = 5,
     /// No device answers at the address. Only a peer with a permission for a subnet gets this reason and the next
-    /// two. Releases before 0.6 take all from here on for `Lost`.
+    /// two.
     Unreachable = 6,
     /// The router knows no device with that name.
     UnknownName = 7,

@@ -7,16 +7,16 @@ use libp2p::PeerId;
 
 use super::{
     Answer, Command, ContactCommand, Diagnosis, Direct, Earlier, FileCommand, Handle, Holder, MailCommand,
-    MainlineStatus, OutboxMessage, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer,
-    TunnelCommand, UploadDetails, WhoAmI,
+    OutboxMessage, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer, TunnelCommand,
+    UploadDetails, WhoAmI,
     internal::InternalRequest,
     payload::{LargePayload, PayloadCommand},
     roster::{RosterAnswer, RosterCommand, if_private},
     search::Search,
 };
 use crate::base::model::{
-    Content, HistoryExtent, Invitation, Message, Nick, PeerName, Role, Room, cursor::Cursor,
-    invitation::terms::Terms, roster_name::RosterName,
+    Content, Invitation, Message, Nick, PeerName, Role, Room, cursor::Cursor, invitation::terms::Terms,
+    roster_name::RosterName,
 };
 
 /// A room that the node has joined.
@@ -33,17 +33,7 @@ pub(crate) struct SentMessages {
     pub(crate) refusal: Option<Box<Refusal>>,
 }
 
-/// The counters that a metrics snapshot (`api/snapshot.rs`) does not include. See [`Answer::Stats`].
-pub(crate) struct Counters {
-    /// The number of messages that were reported as lost in each room.
-    pub(crate) lost: Vec<(Room, u64)>,
-    /// How far back the history of each room reaches.
-    pub(crate) reaches: Vec<(Room, HistoryExtent)>,
-    /// `None` while the mainline DHT is off.
-    pub(crate) mainline: Option<Box<MainlineStatus>>,
-}
-
-/// The user's choice about the mainline DHT, which is BitTorrent's public DHT. See [`Answer::Mainline`].
+/// The user's choice about the mainline DHT. See [`Answer::Mainline`].
 pub(crate) struct MainlineChoice {
     /// Whether the DHT is on, or `None` if it is off and the user was never asked.
     pub(crate) choice: Option<bool>,
@@ -133,8 +123,8 @@ impl Handle {
         answer!(self.request(command).await, Answer::History(room, messages) => (room, messages))
     }
 
-    /// Sends [`Command::Follow`]. Returns the cursor (the reading position in the room) from which the events
-    /// continue. With `wants_retained`, the client also gets the retained messages from before `start`.
+    /// Sends [`Command::Follow`]. Returns the cursor from which the events continue. With `wants_retained`,
+    /// the client also gets the retained messages from before `start`.
     pub(crate) async fn follow(
         &self,
         room: Room,
@@ -192,12 +182,6 @@ impl Handle {
         answer!(self.request(Command::WhoAmI).await, Answer::WhoAmI(me) => me)
     }
 
-    /// Sends [`Command::Stats`].
-    pub(crate) async fn counters(&self) -> Result<Counters, Refusal> {
-        let result = self.request(Command::Stats).await;
-        answer!(result, Answer::Stats { lost, reaches, mainline, .. } => Counters { lost, reaches, mainline })
-    }
-
     /// Sends [`Command::Status`].
     pub(crate) async fn diagnosis(&self) -> Result<Diagnosis, Refusal> {
         answer!(self.request(Command::Status).await, Answer::Status { diagnosis, .. } => diagnosis)
@@ -217,9 +201,8 @@ impl Handle {
         answer!(result, Answer::Search(search) => search)
     }
 
-    /// Sends a command about the large payload of a large payload (the bytes that do not fit into its
-    /// message), and returns that large payload.
-    pub(super) async fn request_body(&self, command: PayloadCommand) -> Result<LargePayload, Refusal> {
+    /// Sends a command about a large payload, and returns that payload.
+    pub(super) async fn request_payload(&self, command: PayloadCommand) -> Result<LargePayload, Refusal> {
         let request = |answer| InternalRequest::LargePayload(command, SendMode::default(), answer);
         answer!(self.ask_internal(request).await, Answer::LargePayload(payload) => payload)
     }

@@ -1,7 +1,7 @@
 //! Makes a backup from the files of a node, which may be running and writing them.
 //!
 //! Data is copied before the data that it refers to: first the MQTT sessions, then the messages, then their
-//! large values, and last the state files with the keys. A state file is only ever replaced or appended to,
+//! large payloads, and last the state files with the keys. A state file is only ever replaced or appended to,
 //! so an open descriptor together with the file's length is a snapshot.
 
 use std::{
@@ -272,7 +272,7 @@ impl BackupJob<'_> {
 
     /// Checks a file, and returns the name under which to report it if it is damaged.
     fn find_damage(&self, file: &File, metadata: &Metadata, backup_path: &[u8]) -> Option<&'static str> {
-        // A `.body` file holds the bytes of one large value.
+        // A `.body` file holds the bytes of one large payload.
         if features::HAS_LARGE && backup_path.ends_with(b".body") {
             return (!blobs::is_intact_file(file)).then_some("bodies");
         }

@@ -119,8 +119,8 @@ impl Blobs {
             return Ok(Vec::new());
         }
         let entries = &self.cache.entries;
-        // A retained value is the current one of its subject. `Need::Publishing` has a number other than 0
-        // for such a value. Only a retained value may evict other retained values.
+        // `Need::Publishing` has a number other than 0 for a retained message. Only a retained message may
+        // evict other retained messages.
         let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
         let is_evictable = |entry: &Entry| {
             let is_only_in_memory = entry.uses_space() && !entry.has_file;

@@ -1,9 +1,9 @@
 //! The table of the large payloads that a node knows of, and the policy for evicting them when the budget is
 //! used up. It does no I/O and takes the time as an argument.
 //!
-//! Large payloads of replaced values are evicted first, and those of other members' retained values last.
-//! Among large payloads of equal [`Rank`], the room that uses the most bytes loses one; within that room, the
-//! author who uses the most; and of that author's large payloads, the oldest.
+//! The payloads of replaced messages are evicted first, and those of other members' retained messages last.
+//! Among payloads of equal [`Rank`], the room that uses the most bytes loses one; within that room, the
+//! author who uses the most; and of that author's payloads, the oldest.
 
 use std::{
     io,
@@ -68,7 +68,7 @@ pub(super) enum Rank {
     Spare,
     /// The value is not retained.
     Transient,
-    /// The value is the current retained value of its subject.
+    /// The message is the retained one of its subject.
     Retained,
 }
 
@@ -90,8 +90,7 @@ pub(super) struct Entry {
     pub(super) is_write_awaited: bool,
     /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued_for_absent: bool,
-    /// The retained values that have this large payload, for as long as they are current. A `Claim` is the
-    /// message for whose sake a large payload is kept.
+    /// The retained messages that have this large payload, for as long as they are current.
     pub(super) claims: Vec<Claim>,
     /// The subjects among `claims` whose values this node has published itself.
     pub(super) own_subjects: Vec<u64>,
@@ -124,7 +123,7 @@ pub(super) struct Entry {
     pub(super) waiters: Vec<(Reply, Instant)>,
 }
 
-/// Determines when a large payload expires, unless a current retained value has it.
+/// Determines when a large payload expires, unless a current retained message has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expiry {
     /// The large payload can go at once: it was never published, its messages were replaced, or the node has
@@ -219,8 +218,8 @@ impl Entry {
         if self.claims.is_empty() { self.base_rank } else { Rank::Retained }
     }
 
-    /// Whether the large payload must stay, because this node has acknowledged it as a retained value that is
-    /// still current, and that the newcomer for which space is needed does not replace.
+    /// Whether the large payload must stay, because this node has acknowledged it as a retained message that
+    /// is still current, and that the newcomer for which space is needed does not replace.
     pub(super) fn is_promised(&self, need: Need) -> bool {
         let is_promise = |claim: &Claim| self.own_subjects.contains(&claim.subject);
         self.claims.iter().any(|claim| is_promise(claim) && need != Need::Publishing(claim.subject))
@@ -230,7 +229,7 @@ impl Entry {
     fn rank_as_newcomer(&self, need: Need) -> Rank {
         match need {
             Need::Keeping => self.rank(),
-            // A subject's hash other than 0 means a retained value.
+            // A subject's hash other than 0 means a retained message.
             Need::Publishing(1..) => Rank::Retained,
             _ => self.rank().max(Rank::Transient),
         }
@@ -423,9 +422,8 @@ impl Cache {
     ///   the newcomer. Otherwise only if it is not retained, and either is older than the newcomer or a
     ///   client publishes the newcomer.
     ///
-    /// The large payload with the smallest key (`order`) goes first. So retained large payloads go last,
-    /// queued ones before those, and a protected large payload goes only after the unprotected ones of its
-    /// group.
+    /// The payload with the smallest key (`order`) goes first. So retained payloads go last, queued ones
+    /// before those, and a protected payload goes only after the unprotected ones of its group.
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest_bytes() {
@@ -438,7 +436,7 @@ impl Cache {
         let newcomer_share = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
             if at != new && entry.uses_space() {
-                // Whether the newcomer replaces all retained values that have this large payload, so that
+                // Whether the newcomer replaces all retained messages that have this large payload, so that
                 // they no longer raise its rank.
                 let is_replaced = entry.room == newcomer.room
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
@@ -462,7 +460,7 @@ impl Cache {
         while used + self.cost(newcomer) > self.usable_bytes() {
             let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
-                // One room's retained values must not lock out the clients of all other rooms.
+                // One room's retained messages must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
                     let (room_bytes, _) = shares.bytes_of(other.share);
                     let is_other_room = other.share.room != newcomer_share.room;

@@ -4,7 +4,7 @@
 //! eviction.
 //!
 //! ```text
-//!   NAME.body     "warren large payload 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
+//!   NAME.body     "warren body 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
 //!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
 //! ```
 //! NAME is the SHA-256 of the large payload's hash and the room's name, in URL-safe Base64. A file counts as
@@ -127,8 +127,8 @@ impl Folder {
             if entry.expiry == Expiry::Immediate {
                 entry.time = time;
                 entry.base_rank = rank;
-                // A keeper (a node that stores a private room's history) is offered only entries whose serial
-                // is above the last one offered to it, so the serial must not stay 0.
+                // A keeper is offered only entries whose serial is above the last one offered to it, so the
+                // serial must not stay 0.
                 entry.serial = 1;
                 entry.expiry = Expiry::Stored;
             }

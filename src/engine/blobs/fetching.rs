@@ -2,9 +2,9 @@
 //!
 //! `at` is the index of a large payload's entry in the cache.
 //!
-//! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
-//! room), and then the other neighbours. From the second round on, it also dials the author and one more
-//! member, because the neighbours may run an old version or lack the space for the large payload.
+//! A search proceeds in rounds. Each round asks the author if it is a neighbour, and then the other
+//! neighbours. From the second round on, it also dials the author and one more member, because the neighbours
+//! may be built without large payloads, or lack the space for this one.
 
 use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
@@ -58,6 +58,9 @@ const MAX_DIALS_PER_ROUND: usize = 2;
 /// The pauses between the rounds of a search.
 const RETRY: Backoff = Backoff::with_doublings(PAYLOAD_RETRY, PAYLOAD_ROUNDS);
 
+/// How long a client waits for a large payload that makes no progress.
+const PAYLOAD_PATIENCE: Duration = Duration::from_secs(15);
+
 /// A question that this node has sent to a peer.
 pub(super) struct Call {
     pub(super) peer: PeerId,
@@ -69,7 +72,7 @@ pub(super) struct Call {
 
 impl Blobs {
     /// Continues the searches that are due: first those for which clients wait, then those for retained
-    /// values, and among equals the newest.
+    /// messages, and among equals the newest.
     pub(super) fn poll_searches(&mut self, view: &View<'_>) {
         let now = view.now;
         let mut due = Vec::new();
@@ -188,7 +191,7 @@ impl Blobs {
         // The large payload is missing from the second round on, if there is no reason to expect it or the
         // search has made no progress for too long. Waiting clients are then refused. That counts as a loss
         // only if the large payload is recent, retained or awaited by a client.
-        let is_stalled = now >= entry.progress_at + limits::PAYLOAD_PATIENCE;
+        let is_stalled = now >= entry.progress_at + PAYLOAD_PATIENCE;
         let is_missing = entry.search.round > 0 && (!may_come || is_stalled);
         let is_loss = is_missing && entry.is_worth_reporting(view);
         if is_missing {
@@ -357,7 +360,7 @@ impl Blobs {
             self.open_calls.swap_remove(at);
         }
         let Some(error) = error else { return };
-        logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
+        logs::debug!("{} has not answered about a large payload of '{}': {error}", call.peer, call.room);
         let shun_for = match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => SHUN_DURATION,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {

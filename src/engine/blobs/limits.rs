@@ -1,4 +1,4 @@
-//! Limits on the large payloads of large values that several modules share.
+//! Limits on large payloads that several modules share.
 
 use std::time::Duration;
 
@@ -17,8 +17,7 @@ pub(crate) const PAYLOAD_ENTRY_BOUNDS: (usize, usize) = (64, 4096);
 pub(crate) const PAYLOAD_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Replaces [`PAYLOAD_GRACE_PERIOD`] while neighbours are fetching the large payload. It also applies to a
-/// large payload that this node has published and that no neighbour has yet, while neighbours are fetching
-/// other large payloads.
+/// payload that this node has published and that no neighbour has yet, while neighbours are fetching others.
 pub(crate) const PAYLOAD_SERVING_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Interval between checks while a node waits for space in the budget, or for a neighbour to fetch a large
@@ -37,11 +36,8 @@ pub(crate) const PAYLOAD_SILENCE: Duration = Duration::from_secs(10);
 /// payload back.
 pub(crate) const PAYLOAD_TURN: Duration = Duration::from_secs(30);
 
-/// How long a client waits for a large payload that makes no progress.
-pub(crate) const PAYLOAD_PATIENCE: Duration = Duration::from_secs(15);
-
 /// How long a client waits for a large payload that does make progress, or for a neighbour to fetch the
-/// client's own large payload. It allows for the largest large payload at 224 kbit/s.
+/// client's own. It allows for the largest payload at 224 kbit/s.
 pub(crate) const PAYLOAD_PATIENCE_MOST: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of large payloads in one offer (a list of large payloads that is sent to a peer), at 45

@@ -119,8 +119,7 @@ impl Blobs {
                 }
             }
             let Confirmation { room, message_count, answer, .. } = confirmation;
-            let why =
-                "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
+            let why = "no neighbour has taken a large value: each was built without them, or needs more --keep-bytes";
             match answer {
                 // A node that stays in the room keeps the large payload for members that come later.
                 Some(answer) if !is_unconfirmed || node_stays => {

@@ -128,8 +128,8 @@ impl Blobs {
             let entry = &mut self.cache.entries[at];
             // An entry that no message refers to expires at once, as does the one that was just inserted.
             let is_new = entry.expiry == Expiry::Immediate;
-            // The rank is the large payload's priority against eviction. It can only fall, so that a member
-            // that has not heard of a replacement cannot revive the replaced value.
+            // The rank can only fall, so that a member that has not heard of a replacement cannot revive the
+            // replaced message.
             entry.base_rank = if is_new { payload.rank } else { entry.base_rank.min(payload.rank) };
             entry.source = Some(peer);
             if is_new || payload.time > entry.time {

@@ -186,8 +186,8 @@ impl Blobs {
         for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
-            // Evicting a retained value is no loss if the large payload that is being published replaces that
-            // value.
+            // Evicting a retained message is no loss if the large payload that is being published replaces
+            // that message.
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
             if entry.rank() == Rank::Retained && entry.is_complete() && !is_replaced {
                 self.losses.add(PayloadLoss::Evicted);
@@ -245,7 +245,7 @@ impl Blobs {
         entry.is_write_awaited = false;
     }
 
-    /// Notes which retained values were replaced, removes expired large payloads, and evicts those that
+    /// Notes which retained messages were replaced, removes expired large payloads, and evicts those that
     /// exceed the budget.
     pub(super) fn expire_and_evict(&mut self, view: &View<'_>) {
         let age_origin = *self.age_origin.get_or_insert(view.rooms.clocks().steady());

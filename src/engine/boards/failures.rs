@@ -102,12 +102,12 @@ mod tests {
     use crate::tests::peer;
 
     fn fail(failures: &mut Failures, now: Instant) {
-        failures.on_given(Service::exec(), peer(1), now);
-        failures.on_ended(&Service::exec(), peer(1), true);
+        failures.on_given(Service::Exec, peer(1), now);
+        failures.on_ended(&Service::Exec, peer(1), true);
     }
 
     fn is_resting(failures: &Failures, now: Instant) -> bool {
-        failures.suspects(&Service::exec(), now).iter().any(|suspect| suspect.resting_for.is_some())
+        failures.suspects(&Service::Exec, now).iter().any(|suspect| suspect.resting_for.is_some())
     }
 
     #[test]
@@ -120,8 +120,8 @@ mod tests {
         assert!(is_resting(&failures, now) && !is_resting(&failures, now + FIRST_REST));
         fail(&mut failures, now + FIRST_REST);
         assert!(is_resting(&failures, now + FIRST_REST * GROWTH));
-        failures.on_ended(&Service::exec(), peer(1), false);
-        assert_eq!(failures.suspects(&Service::exec(), now), []);
+        failures.on_ended(&Service::Exec, peer(1), false);
+        assert_eq!(failures.suspects(&Service::Exec, now), []);
     }
 
     #[test]
@@ -129,7 +129,7 @@ mod tests {
         let now = Instant::now();
         let mut failures = Failures::default();
         fail(&mut failures, now);
-        failures.on_given(Service::exec(), peer(2), now);
+        failures.on_given(Service::Exec, peer(2), now);
         assert!(!is_resting(&failures, now));
     }
 }

@@ -50,7 +50,7 @@ pub fn mail(input: &[u8]) {
             }
             let data = sealed::open(&bob, &request.message).unwrap_or(request.message);
             if let Some(envelope) = wire::verify(&data, &to) {
-                assert!(envelope.author != from || data == message, "a forged letter");
+                assert!(envelope.author != from || data == message, "a forged message");
                 verified += 1;
             }
             let new = StoredMessage::new(from, to, MailState::Unread, data);

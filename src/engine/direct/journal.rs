@@ -1,4 +1,4 @@
-//! The state file that stores direct messages (direct messages) and the peers that the directory has seen.
+//! The state file that stores direct messages and the peers that the directory has seen.
 //!
 //! The *journal* is the state file of the direct messages.
 //!
@@ -42,6 +42,9 @@ const CHECK_BYTES: usize = 4;
 /// from 1 up.
 const SEEN_PEER: u8 = 0;
 
+/// Number of bytes that are appended to the journal before it is rewritten without its obsolete records.
+const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
+
 pub(super) struct Journal {
     pub(super) file: StateFile,
     /// The number of bytes that may still be appended before the file is rewritten. It is 0 if the file is
@@ -61,7 +64,7 @@ impl Journal {
         match bytes {
             Some(bytes) if load(&bytes, store, seen) => {
                 // The file may be larger than its rewritten form by the slack.
-                let max_bytes = encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES;
+                let max_bytes = encode(store, seen, true).len() + MAIL_JOURNAL_SLACK_BYTES;
                 appendable_bytes = max_bytes.saturating_sub(bytes.len());
             }
             Some(_) => {
@@ -113,7 +116,7 @@ impl Journal {
             self.appendable_bytes -= bytes.len();
             self.file.append(bytes);
         } else {
-            self.appendable_bytes = limits::MAIL_JOURNAL_SLACK_BYTES;
+            self.appendable_bytes = MAIL_JOURNAL_SLACK_BYTES;
             self.file.write(encode(store, seen, true));
         }
         self.writing = Some(self.file.written());

@@ -12,9 +12,6 @@ pub(crate) const MAIL_BOX_BYTES: usize = 256 * 1024;
 /// or 3 of the longest.
 pub(crate) const MAIL_SHARE_BYTES: usize = MAIL_BOX_BYTES / 4;
 
-/// Maximum part of a box that all senders in one network may use together, because peer IDs cost nothing.
-pub(crate) const MAIL_NETWORK_BYTES: usize = MAIL_BOX_BYTES / 2;
-
 /// Minimum size that a direct message counts as, so that the limits in bytes also bound the number of direct
 /// messages.
 pub(crate) const MAIL_LEAST_BYTES: usize = 1024;
@@ -27,20 +24,12 @@ pub(crate) const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 /// copy is not shown. Each takes 250 bytes.
 pub(crate) const MAIL_IDS: usize = 1024;
 
-/// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
-/// is part of the announcement by which the peer tells its rooms that it is online.
-pub(crate) const MAIL_CARD_BYTES: usize = 512;
-
 /// Maximum size of a request: an encrypted direct message, a peer ID, and the token that the mailbox demands.
 pub(crate) const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
 /// Maximum number of concurrent exchanges (a request with its answer) that this node starts, and of those
 /// that it serves. Each holds one request in memory.
 pub(crate) const MAIL_EXCHANGES: usize = 8;
-
-/// Maximum number of events and acknowledgements that wait for a slow disk before peers have to wait too.
-/// Each holds a text or a stream.
-pub(crate) const MAIL_EFFECTS: usize = 64;
 
 /// Timeout of an exchange. It allows for 17 kB through a slow relay, and a write to flash.
 pub(crate) const MAIL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,21 +38,6 @@ pub(crate) const MAIL_TIMEOUT: Duration = Duration::from_secs(10);
 /// returned may not know its rooms' members yet.
 pub(crate) const MAIL_RETRY: Duration = Duration::from_millis(250);
 
-/// How often [`MAIL_RETRY`] doubles: up to 256 s.
-pub(crate) const MAIL_RETRY_DOUBLINGS: u32 = 10;
-
-/// Number of consecutive failed attempts after which the user is notified. They take 1.75 s, longer than
-/// [`MAIL_INTERVAL`].
-pub(crate) const MAIL_QUIET_FAILURES: u32 = 4;
-
-/// How long the node keeps dialling a recipient after a direct message to it was written, this node has
-/// started, or the recipient has announced itself. After that, the node waits until it sees the recipient.
-pub(crate) const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
-
-/// Number of direct messages that are accepted from a peer in a burst: all that its outbox can hold for this
-/// node.
-pub(crate) const MAIL_BURST: u32 = (MAIL_SHARE_BYTES / MAIL_LEAST_BYTES) as u32;
-
 /// Interval at which a peer's direct messages are accepted once the burst is spent. A direct message costs a
 /// signature check and a write.
 pub(crate) const MAIL_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,15 +45,8 @@ pub(crate) const MAIL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between two typing notifications to one peer.
 pub const TYPING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of bytes that are appended to the journal before it is rewritten without its obsolete records.
-pub(crate) const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
-
 /// Maximum number of bytes of the journal that are read.
 pub(crate) const MAIL_JOURNAL_BYTES: u64 = 4 * 1024 * 1024;
-
-/// Minimum interval between two writes to the journal that only announcements cause, because any member can
-/// make up announcements.
-pub(crate) const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
 
 const _: () = assert!(MAIL_SHARE_BYTES >= MAIL_REQUEST_BYTES);
 

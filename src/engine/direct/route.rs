@@ -1,11 +1,11 @@
-//! The route of the direct messages (direct messages) from one peer to another over one next hop, with its
-//! retry timers. It does no I/O and takes the time as an argument.
+//! The route of the direct messages from one peer to another over one next hop, with its retry timers. It
+//! does no I/O and takes the time as an argument.
 //!
 //! A route carries one direct message at a time, so direct messages arrive in order. A mailbox has a separate
 //! route for each sender, so a sender that has used up its share of the recipient's inbox does not hold up
 //! the others.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -13,7 +13,18 @@ use super::{limits, store::StoredMessage};
 use crate::{base::backoff::Backoff, engine::api::MailState};
 
 /// The pauses between failed offers.
-const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_RETRY_DOUBLINGS);
+const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, MAIL_RETRY_DOUBLINGS);
+
+/// How often [`limits::MAIL_RETRY`] doubles: up to 256 s.
+const MAIL_RETRY_DOUBLINGS: u32 = 10;
+
+/// Number of consecutive failed attempts after which the user is notified. They take 1.75 s, longer than
+/// [`limits::MAIL_INTERVAL`].
+const MAIL_QUIET_FAILURES: u32 = 4;
+
+/// How long the node keeps dialling a recipient after a direct message to it was written, this node has
+/// started, or the recipient has announced itself. After that, the node waits until it sees the recipient.
+const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
 
 pub(super) struct MailRoute {
     pub(super) from: PeerId,
@@ -32,7 +43,7 @@ pub(super) struct MailRoute {
 
 impl MailRoute {
     pub(super) fn new(message: &StoredMessage, hop: PeerId, now: Instant) -> Self {
-        let dial_until = Some(now + limits::MAIL_SEARCH);
+        let dial_until = Some(now + MAIL_SEARCH);
         MailRoute {
             from: message.from,
             to: message.to,
@@ -55,7 +66,7 @@ impl MailRoute {
     /// Resets the back-off and resumes dialling, because the hop was seen or the user wrote again.
     pub(super) fn wake(&mut self, now: Instant) {
         self.retry_at = None;
-        self.dial_until = Some(now + limits::MAIL_SEARCH);
+        self.dial_until = Some(now + MAIL_SEARCH);
         self.doublings = 0;
     }
 
@@ -70,7 +81,7 @@ impl MailRoute {
         self.retry_at = Some(now + RETRY.nth(self.doublings));
         self.doublings = self.doublings.saturating_add(1);
         self.failures = self.failures.saturating_add(1);
-        self.failures == limits::MAIL_QUIET_FAILURES
+        self.failures == MAIL_QUIET_FAILURES
     }
 
     /// Clears the timers that have expired, and returns when to call this again.
@@ -97,6 +108,6 @@ mod tests {
         route.wake(now);
         route.on_failure(now);
         assert_eq!(route.poll(now), Some(now + limits::MAIL_RETRY));
-        assert_eq!(route.poll(now + limits::MAIL_SEARCH), None);
+        assert_eq!(route.poll(now + MAIL_SEARCH), None);
     }
 }

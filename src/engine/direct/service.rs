@@ -7,7 +7,12 @@
 mod receiving;
 mod sending;
 
-use std::{io, path::Path, pin::Pin, time::Instant};
+use std::{
+    io,
+    path::Path,
+    pin::Pin,
+    time::{Duration, Instant},
+};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream, identity::Keypair};
@@ -45,6 +50,14 @@ use crate::{
         resolved::Resolution,
     },
 };
+
+/// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
+/// is part of the announcement by which the peer tells its rooms that it is online.
+const MAIL_CARD_BYTES: usize = 512;
+
+/// Minimum interval between two writes to the journal that only announcements cause, because any member can
+/// make up announcements.
+const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
 
 /// A node's direct messages, and the streams that carry them.
 pub(crate) struct Mail {
@@ -244,8 +257,8 @@ impl Mail {
 
     /// Handles a member's announcement, which has the [`Card`] of its mailbox.
     pub(crate) fn on_address_record(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
-        const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
-        if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
+        const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: MAIL_CARD_WRITE };
+        if known.card != card && card.len() <= MAIL_CARD_BYTES {
             known.card = card.to_vec();
             known.is_changed = true;
             // If the rate limit is reached, the card is written with the next direct message, or at shutdown.

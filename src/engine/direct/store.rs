@@ -1,11 +1,11 @@
-//! A node's direct messages (direct messages) in memory: the inbox, the outbox, the direct messages that it
-//! holds as a mailbox, and the archive of read and delivered ones. It does no I/O.
+//! A node's direct messages in memory: the inbox, the outbox, the direct messages that it holds as a mailbox,
+//! and the archive of read and delivered ones. It does no I/O.
 //!
 //! A peer can never push out a direct message that waits for its reader or its next hop: a full box refuses
 //! the new direct message, and its sender retries. When the archive is full, the peer with the most bytes in
 //! it loses its oldest direct message.
 //!
-//! A *box* is the inbox, the outbox, or the direct messages held for one owner, and each box has its own size
+//! A box is the inbox, the outbox, or the direct messages held for one owner, and each box has its own size
 //! limit.
 
 use libp2p::PeerId;
@@ -17,14 +17,17 @@ use crate::{
     net::{scope::Prefix, shares::Origin},
 };
 
+/// Maximum part of a box that all senders in one network may use together, because peer IDs cost nothing.
+const MAIL_NETWORK_BYTES: usize = limits::MAIL_BOX_BYTES / 2;
+
 /// A direct message to this node, from it, or between two other peers.
 pub(super) struct StoredMessage {
     pub(super) id: MessageId,
     pub(super) from: PeerId,
     pub(super) to: PeerId,
     pub(super) state: MailState,
-    /// The signed direct message, which is encrypted if the direct message is between two other peers. It is
-    /// empty if only the ID is remembered.
+    /// The signed message, which is encrypted if it is between two other peers. It is empty if only the ID is
+    /// remembered.
     pub(super) data: Vec<u8>,
     /// The sender's IP address, for the limit on each network. It is not saved.
     pub(super) origin: Origin,
@@ -107,7 +110,7 @@ impl Store {
         // runs.
         total_bytes <= MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
             && box_bytes <= limits::MAIL_BOX_BYTES
-            && network_bytes <= limits::MAIL_NETWORK_BYTES
+            && network_bytes <= MAIL_NETWORK_BYTES
             && peer_bytes <= limits::MAIL_SHARE_BYTES
     }
 

@@ -1,4 +1,4 @@
-//! The protocol `/warren/mail/1.0.0`, which carries direct messages (direct messages).
+//! The protocol `/warren/mail/1.0.0`, which carries direct messages.
 //!
 //! A sealed envelope is encrypted for its recipient. A mailbox's owner is the peer whose direct messages it
 //! stores.
@@ -6,7 +6,7 @@
 //! A peer opens a stream and writes one length-delimited [`Request`]. The other peer answers with one byte, a
 //! [`Verdict`]. This module only defines and checks the messages, and does no I/O.
 //!
-//! | `letter` | `owner` | the request |
+//! | `message` | `owner` | the request |
 //! |---|---|---|
 //! | an envelope | | delivers a direct message of the requesting peer |
 //! | a sealed envelope | another peer's ID | deposits a direct message in that peer's mailbox |
@@ -33,7 +33,7 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
 
-/// A request. Which of `letter` and `owner` are empty determines its kind, as the module's table shows.
+/// A request. Which of `message` and `owner` are empty determines its kind, as the module's table shows.
 #[derive(prost::Message)]
 pub struct Request {
     #[prost(bytes = "vec", tag = "1")]

@@ -1,5 +1,4 @@
-//! Resolves a name to one of this hub's leaves, the devices that exchange messages with a room through this
-//! node.
+//! Resolves a name to one of this hub's leaves.
 //!
 //! The directory reads the leaves through [`LeafList`], which `engine/leaves` implements.
 
@@ -20,21 +19,6 @@ pub(crate) trait LeafList {
 
     /// Returns the group and the name of an enrolled leaf.
     fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)>;
-}
-
-/// The list of a node that cannot be a hub.
-#[cfg(test)]
-pub(crate) struct NoLeaves;
-
-#[cfg(test)]
-impl LeafList for NoLeaves {
-    fn all<'a>(&'a self, _: &'a Rooms) -> Vec<LeafEntry<'a>> {
-        Vec::new()
-    }
-
-    fn names_of(&self, _: &PeerId) -> Option<(&Nick, &Nick)> {
-        None
-    }
 }
 
 /// A leaf, a removed leaf, or a device that waits for approval.

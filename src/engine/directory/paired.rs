@@ -1,9 +1,7 @@
-//! A node's contacts, the permissions (`Permission`s) that its user has granted, and the state file that
-//! stores both.
+//! A node's contacts, the permissions that its user has granted, and the state file that stores both.
 //!
-//! A contact is a peer that the user has paired with and named. Each change starts a write of the file and
-//! sets [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has
-//! the format.
+//! Each change starts a write of the file and sets [`Paired::is_changed`], so that the node applies it before
+//! its next event. `settings/contacts.rs` has the format.
 
 use std::time::{Duration, Instant};
 
@@ -116,8 +114,7 @@ impl Paired {
         &self.list
     }
 
-    /// Returns the secret shared with each contact, by which the two find each other in BitTorrent's mainline
-    /// DHT.
+    /// Returns the secret shared with each contact, by which the two find each other in the mainline DHT.
     pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
         let relation =
             |contact: &Contact| Relation { secret: contact.secret, with: With::Peer(contact.peer) };
@@ -185,14 +182,14 @@ impl Paired {
         self.withdraw(&Grantee::Peer(peer), &[]);
     }
 
-    /// Grants all of `rights`, or none if there would be too many.
+    /// Grants all of the permissions, or none if there would be too many.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, permissions: &[Permission]) -> Result<(), Refusal> {
         self.grant_while_named(grantee, permissions, &[], None)
     }
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
-    /// the rosters (member lists) of private rooms, and until their `expiry`. If the grantee already has one
-    /// of the permissions, these conditions replace its earlier ones. An `expiry` for a permanent permission is
+    /// the rosters of private rooms, and until their `expiry`. If the grantee already has one of the
+    /// permissions, these conditions replace its earlier ones. An `expiry` for a permanent permission is
     /// refused, since the user may rely on that permission to reach this machine.
     pub(crate) fn grant_while_named(
         &mut self,
@@ -282,7 +279,7 @@ impl Paired {
         expired
     }
 
-    /// Revokes permissions of a grantee, or all of them if `rights` is empty.
+    /// Revokes permissions of a grantee, or all of them if the list is empty.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, permissions: &[Permission]) {
         let entry = (grantee.clone(), permissions.to_vec());
         // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.

@@ -1,8 +1,8 @@
 //! The hub's role: decides which calling devices become leaves, and carries out the user's commands to
 //! invite, approve, rename, remove and list them.
 //!
-//! The stored state is in the [`Registry`], which identifies a room by its fleet: the room's meeting point,
-//! the name under which its members find each other in the DHT.
+//! The stored state is in the [`Registry`], which identifies a room by its meeting point, and calls that its
+//! fleet.
 
 use std::time::Instant;
 
@@ -330,7 +330,7 @@ impl Hub {
             .map(|progress| progress.commands)
         {
             None => DroppedCommands::None,
-            // Only retained messages are queued, or commands from version 0.5, which did not count them.
+            // Only retained messages are queued, or commands that were stored without a count.
             Some(0) => DroppedCommands::Unknown,
             Some(count) => DroppedCommands::Counted(count),
         }

@@ -113,14 +113,13 @@ struct ReceiveState {
     log: u64,
     /// Messages that wait for a round.
     messages: Vec<WaitingMessage>,
-    /// The total cost of `lines` in bytes.
+    /// The total cost of `messages` in bytes.
     cost: usize,
     /// At a leaf whose hub sends its clock: measures how long frames were delayed.
     transit: Option<Transit>,
     /// Whether a frame has seemed so late that its commands with QoS 0 were stale.
     has_late_frame: bool,
-    /// The large payloads of large payloads, which the node must not drop before it has stored their
-    /// messages.
+    /// The large payloads that the node must not drop before it has stored their messages.
     payloads: Vec<LargePayload>,
     /// The number of messages in the round that is under way.
     staged_count: u32,

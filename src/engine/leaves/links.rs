@@ -91,7 +91,7 @@ pub(crate) struct Links {
     due: Option<Instant>,
     /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
     rate_buckets: FlatMap<PeerId, Bucket>,
-    /// This node's faults: the problems that it shows to the user.
+    /// This node's faults.
     faults: FaultList,
     /// At a leaf: its active faults.
     own_faults: FaultKinds,

@@ -28,8 +28,7 @@ impl Leaves {
             let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));
             return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
         }
-        // The registry identifies a room by its meeting point (its name in the DHT), which it calls the
-        // fleet.
+        // The registry identifies a room by its meeting point, which it calls the fleet.
         let fleet = rooms.membership().meeting_point(room);
         let enrolled = self
             .hub
@@ -50,8 +49,8 @@ impl Leaves {
 }
 
 impl Registry {
-    /// Lists the devices of `room`. `fleet` is the room's meeting point (its name in the DHT), by which the
-    /// registry identifies the room.
+    /// Lists the devices of `room`. `fleet` is the room's meeting point, by which the registry identifies the
+    /// room.
     pub(super) fn entries<'a>(&'a self, fleet: &Room, room: &'a Room) -> Vec<LeafEntry<'a>> {
         let mut entries = Vec::new();
         for (peer, enrolment, state) in self.devices().filter(|(_, enrolment, _)| enrolment.fleet == *fleet) {

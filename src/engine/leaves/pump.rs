@@ -173,7 +173,7 @@ impl Pumps {
     }
 
     /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
-    /// payload is unavailable or too large, the message becomes a gap: a report of one lost message.
+    /// payload is unavailable or too large, the message becomes a gap.
     async fn receive_payload(
         &self,
         reader: &mut ReadHalf<Stream>,

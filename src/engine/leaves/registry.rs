@@ -3,9 +3,8 @@
 //! A device calls the hub with a greeting that presents the seed of an invitation, and the hub enrols it as a
 //! leaf.
 //!
-//! Here, a fleet is the set of leaves of one room. It is identified by the room's meeting point, the name
-//! under which the room's members find each other in the DHT. So another room of the same name has other
-//! leaves. The file has this format:
+//! Here, a fleet is the set of leaves of one room. It is identified by the room's meeting point. So another
+//! room of the same name has other leaves. The file has this format:
 //!
 //! ```text
 //! warren leaves 1

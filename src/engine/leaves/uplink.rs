@@ -69,11 +69,11 @@ impl Uplink {
 
     /// Parses a file and applies its entries. Returns whether every message was valid.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
-        text_input::read_lines(bytes, HEADER, &mut |message| self.read_line(message))
+        text_input::read_lines(bytes, HEADER, &mut |line| self.read_line(line))
     }
 
-    fn read_line(&mut self, message: &str) -> Option<()> {
-        match message.split_once(' ')? {
+    fn read_line(&mut self, line: &str) -> Option<()> {
+        match line.split_once(' ')? {
             ("invitation", text) => {
                 let invitation = text.parse().ok()?;
                 self.hub = Some((hub_of(&invitation)?, invitation));

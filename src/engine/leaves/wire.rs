@@ -62,7 +62,7 @@ pub(crate) struct Greeting {
 /// A batch of messages for the other end's room, with an acknowledgement and other state of the link.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Frame {
-    /// The messages, each of which is called a message. A gap is a message too.
+    /// The messages. A gap counts as one.
     #[prost(message, repeated, tag = "1")]
     pub(super) messages: Vec<BridgedMessage>,
     /// The acknowledgement: how many of the receiver's messages the sender has stored in addition to those
@@ -94,9 +94,8 @@ pub(crate) struct Frame {
     pub(super) profile: Option<Vec<u8>>,
 }
 
-/// The kinds of a leaf's active faults, the problems that it currently reports. Their texts are not sent,
-/// since they can name files and addresses. Only an operator, a peer that may control the leaf, may read
-/// those.
+/// The kinds of a leaf's active faults. Their texts are not sent, since they can name files and addresses.
+/// Only an operator may read those.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct FaultReport {
     #[prost(string, repeated, tag = "1")]

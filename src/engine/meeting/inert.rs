@@ -1,5 +1,4 @@
-//! Replaces the module `meeting`, by which nodes find each other in BitTorrent's mainline DHT, in a build
-//! without that DHT. This `Meeting` is always off.
+//! Replaces the module `meeting`in a build without the mainline DHT. This `Meeting` is always off.
 
 use std::time::Instant;
 

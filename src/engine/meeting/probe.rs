@@ -1,5 +1,4 @@
-//! Finds out why BitTorrent's mainline DHT does not answer: either this network blocks UDP, or the DHT is
-//! down.
+//! Finds out why the mainline DHT does not answer: either this network blocks UDP, or the DHT is down.
 //!
 //! If UDP is blocked, the DHT's hosts, its bootstrap nodes, still answer by TCP, if only with a refusal.
 

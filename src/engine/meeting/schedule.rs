@@ -132,7 +132,7 @@ pub(crate) struct MeetingTarget {
     pub(crate) is_open: bool,
     /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_shared_slot: bool,
-    /// Whether the other end is a contact, a peer that the user has paired with.
+    /// Whether the other end is a contact.
     pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }

@@ -211,7 +211,7 @@ impl Node {
                     return reply(&answer, Err(refusal));
                 }
                 if let Some(inviter) = inviter {
-                    // The invitation says that the inviter can be found in BitTorrent's mainline DHT.
+                    // The invitation says that the inviter can be found in the mainline DHT.
                     self.on_mainline_inviter(&room, inviter);
                 }
                 self.api.event_bus.visit(client, &room);
@@ -343,14 +343,12 @@ impl Node {
             InternalRequest::Payloads(room, subjects, responder) => {
                 self.rooms.payloads(&room, subjects, responder)
             }
-            InternalRequest::Monitoring(responder) => responder.send(self.monitoring()),
             InternalRequest::Ready(responder) => responder.send(self.check_ready()),
             InternalRequest::Board(request) => self.on_board_request(*request),
         }
     }
 
-    /// Handles a command about the large payload of a large payload, and publishes the message that results,
-    /// if any.
+    /// Handles a command about a large payload, and publishes the message that results, if any.
     fn on_payload_command(
         &mut self,
         command: PayloadCommand,
@@ -439,13 +437,7 @@ impl Node {
     }
 
     fn stats_answer(&mut self) -> Answer {
-        Answer::Stats {
-            stats: Box::new(self.stats()),
-            traffic: self.total_traffic(),
-            lost: self.api.metrics.losses(),
-            reaches: self.rooms.history_extents(),
-            mainline: meeting::status(&self.meeting),
-        }
+        Answer::Stats { stats: Box::new(self.stats()), traffic: self.total_traffic() }
     }
 
     fn status_answer(&mut self) -> Answer {

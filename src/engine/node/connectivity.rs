@@ -108,7 +108,7 @@ impl<'a> Connectivity<'a> {
     }
 
     /// Whether no way is known by which a peer outside the local network can reach this node. If `meeting` is
-    /// on, BitTorrent's mainline DHT counts as such a way.
+    /// on, the mainline DHT counts as such a way.
     pub(super) fn is_local_only(&self, meeting: &Meeting) -> bool {
         features::MAINLINE.is_built && !meeting.is_on() && self.open_addresses().is_empty()
     }

@@ -562,12 +562,12 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
         let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
         match permission {
             Permission::Port(port) => grant(Service::Port(*port)),
-            Permission::Subnet(subnet) => grant(Service::subnet(subnet)),
+            Permission::Subnet(subnet) => grant(Service::Subnet(*subnet)),
             Permission::Operator => {
                 grant(Service::Control);
                 grant(Service::Metrics);
             }
-            Permission::Exec if features::EXEC.is_built => grant(Service::exec()),
+            Permission::Exec if features::EXEC.is_built => grant(Service::Exec),
             Permission::Exec => {}
             Permission::Files => {
                 let from = grantee.clone();
@@ -586,10 +586,9 @@ fn configured_permissions(config: &Config, grantee: &Grantee) -> Vec<String> {
         match service {
             Service::Port(port) => permissions.push(Permission::Port(*port).to_string()),
             Service::Control => permissions.push(Permission::Operator.to_string()),
-            _ if features::EXEC.is_built && service.is_exec() => {
-                permissions.push(Permission::Exec.to_string())
-            }
-            _ => permissions.extend(service.as_subnet().map(|subnet| subnet.to_string())),
+            Service::Exec => permissions.push(Permission::Exec.to_string()),
+            Service::Subnet(subnet) => permissions.push(subnet.to_string()),
+            _ => {}
         }
     }
     if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == *grantee) {

@@ -245,7 +245,7 @@ impl<'a> DeviceView<'a> {
     }
 
     /// Lists the leaves of a room, and their open invitations. With a `subject`, each leaf shows whether it
-    /// has that subject's retained message, which is its current value.
+    /// has that subject's retained message.
     pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
         self.leaves
             .get()

@@ -32,13 +32,13 @@ use crate::{
 pub(super) struct Sources<'a> {
     pub(super) connectivity: Connectivity<'a>,
     pub(super) rooms: &'a Rooms,
-    /// The subsystem that finds peers through BitTorrent's mainline DHT.
+    /// The subsystem that finds peers through the mainline DHT.
     pub(super) meeting: &'a Meeting,
     pub(super) leaves: &'a LeafLinks,
     pub(super) leaf_alerts: &'a LeafAlerts,
     /// The configured listen addresses.
     pub(super) listen: &'a [Multiaddr],
-    /// Whether this node has any contacts, which are peers that it has paired with.
+    /// Whether this node has any contacts.
     pub(super) has_contacts: bool,
     /// Advice about the proxy, which matters only while a named host is down.
     pub(super) proxy_advice: Option<String>,

@@ -423,8 +423,8 @@ impl Node {
     /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
     fn return_to_paired_rooms(&mut self) {
         for room in self.choices.paired_rooms().to_vec() {
-            // If the keys were deleted, or an older warren has left the room, the name would mean a public
-            // room.
+            // If the keys were deleted, or the room was left without a record of that, the name would mean a
+            // public room.
             if self.rooms.membership().is_private(&room)
                 && let Err(why) = self.join(room.clone())
             {

@@ -1,96 +1,20 @@
-//! Answers the requests of the port of `--metrics`: the metrics about devices and relays, and the readiness
-//! probe.
-//!
-//! The devices are the members of this node's private rooms, and its leaves.
+//! Answers the readiness probe at the port of `--metrics`.
 
-use std::{sync::Arc, time::Instant};
+use std::time::{Duration, Instant};
 
-use super::{configured_rooms::empty_file_complaint, devices::DeviceView, relaying::Relaying};
+use super::configured_rooms::empty_file_complaint;
 use crate::{
     base::{features::METRICS, metrics::DialOutcome},
-    engine::{
-        api::{
-            Refusal,
-            monitoring::{MonitoredDevice, Monitoring},
-            roster::{LeafState, RosterAnswer, RosterChange},
-        },
-        limits,
-        rooms::Rooms,
-        settings::{Config, Grantee},
-    },
+    engine::{api::Refusal, rooms::Rooms, settings::Config},
     net::{
         connections::bootstrap::BootstrapPeers,
         named_hosts::{HostState, NamedHost},
     },
 };
 
-/// The error for a build without metrics.
-const REQUIRE_METRICS: Result<(), Refusal> =
-    if METRICS.is_built { Ok(()) } else { Err(Refusal::NotBuilt(METRICS.noun)) };
-
-/// Collects the metrics about devices, and those of a relay.
-///
-/// `fleet` is the value of `--fleet`, which names the rooms whose members are listed. `refused` are the
-/// numbers of refused reservations and circuits.
-pub(super) fn collect(
-    devices: &DeviceView<'_>,
-    rooms: &Rooms,
-    is_hub: bool,
-    fleet: &[Grantee],
-    relaying: &Relaying,
-    refused: [u32; 2],
-) -> Result<Arc<Monitoring>, Refusal> {
-    REQUIRE_METRICS?;
-    let mut monitoring = Monitoring::default();
-    if let Some((registrations, refusals)) = relaying.counters(refused) {
-        monitoring.registrations = registrations;
-        monitoring.refusals = refusals;
-    }
-    let now = (rooms.clocks().time().ms() / 1000) as u32;
-    for room in rooms.membership().room_names() {
-        // Anybody who reaches the port can read the names, so members are listed only if `--fleet` names
-        // their room.
-        let lists_members = fleet.contains(&Grantee::Room(room.clone()));
-        if !is_hub && !lists_members {
-            continue;
-        }
-        // With `RosterChange::None`, this only reads the roster. The `fleet` in the answer has the leaves.
-        let Ok(RosterAnswer { roster, fleet, .. }) = devices.roster_after(room, RosterChange::None) else {
-            continue;
-        };
-        for member in &roster.devices {
-            if !lists_members || member.is_removed || member.is_local {
-                continue;
-            }
-            let name = member.nick.as_ref().or(member.name.as_ref().map(|name| name.whole()));
-            monitoring.devices.push(MonitoredDevice {
-                room: room.clone(),
-                peer: member.peer.to_base58(),
-                name: name.map(ToString::to_string).unwrap_or_default(),
-                version: member.version.clone(),
-                last_seen: if member.is_online { now } else { member.last_seen.unwrap_or(0) },
-                backlog: member.backlog,
-                awaits_commands: None,
-            });
-        }
-        for leaf in &fleet.leaves {
-            match leaf.state {
-                LeafState::Enrolled => monitoring.devices.push(MonitoredDevice {
-                    room: room.clone(),
-                    peer: leaf.peer.to_base58(),
-                    name: leaf.name.to_string(),
-                    version: Some(leaf.version.clone()),
-                    last_seen: leaf.last_seen,
-                    backlog: Some(leaf.backlog),
-                    awaits_commands: Some(leaf.awaits_commands),
-                }),
-                LeafState::Waiting => monitoring.waiting += 1,
-                LeafState::Removed => {}
-            }
-        }
-    }
-    Ok(monitoring.into())
-}
+/// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
+/// caches a missing name for 5 s.
+const READY_ALONE_DELAY: Duration = Duration::from_secs(10);
 
 /// The state of the readiness probe.
 pub(super) struct Readiness {
@@ -102,7 +26,7 @@ pub(super) struct Readiness {
 
 impl Readiness {
     pub(super) fn new(started: Instant) -> Self {
-        Readiness { alone_after: started + limits::READY_ALONE_DELAY, was_ready: false }
+        Readiness { alone_after: started + READY_ALONE_DELAY, was_ready: false }
     }
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
@@ -117,7 +41,9 @@ impl Readiness {
         bootstraps: &BootstrapPeers,
         now: Instant,
     ) -> Result<(), Refusal> {
-        REQUIRE_METRICS?;
+        if !METRICS.is_built {
+            return Err(Refusal::NotBuilt(METRICS.noun));
+        }
         let membership = rooms.membership();
         if let Some(why_no_rooms) = empty_file_complaint(config, rooms)
             && membership.room_names().is_empty()
@@ -171,7 +97,7 @@ mod tests {
         let node = node(&config);
         let now = Instant::now();
         let unanswered = BootstrapPeers::new([addr("/ip4/192.0.2.1/tcp/1")], now);
-        let later = now + limits::READY_ALONE_DELAY;
+        let later = now + READY_ALONE_DELAY;
         let mut readiness = Readiness::new(now);
         assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_err());
         assert!(readiness.check(&config, &node.rooms, &BootstrapPeers::new([], now), later).is_ok());

@@ -1,4 +1,4 @@
-//! Connects the store of large values to the rooms and to the node's commands.
+//! Connects the store of large payloads to the rooms and to the node's commands.
 //!
 //! A message with a large payload carries only a reference. Members fetch the payload separately, which
 //! [`Blobs`] does. In a build without large payloads, the methods here do nothing or go straight to the
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The store of the large payloads, and a `quit` command that waits for them.
-pub(super) struct LargeValues {
+pub(super) struct LargePayloads {
     payloads: Optional<Blobs, { features::HAS_LARGE as usize }>,
     /// The `quit` command, which waits while neighbours fetch the large payloads that this node has
     /// published.
@@ -43,7 +43,7 @@ pub(super) struct Publication {
     pub(super) answer: Sender<Result<Answer, Refusal>>,
 }
 
-impl LargeValues {
+impl LargePayloads {
     pub(super) fn new(config: &Config, rooms: &Rooms, streams: &Streams, now: Instant) -> Self {
         // With `--plain` the node sends only bare text, so it stores no large payloads.
         let budget = if config.plain { 0 } else { config.keep.bytes };
@@ -56,7 +56,7 @@ impl LargeValues {
             }
             payloads
         });
-        LargeValues { payloads, pending_quit: None }
+        LargePayloads { payloads, pending_quit: None }
     }
 
     /// Returns the maximum size of a large payload, in bytes.
@@ -132,8 +132,8 @@ impl LargeValues {
         None
     }
 
-    /// Answers when the neighbours have this node's latest `lines` messages, and at least one of them has
-    /// each large payload.
+    /// Answers when the neighbours have this node's latest `messages`, and at least one of them has each
+    /// large payload.
     pub(super) fn confirm(
         &mut self,
         room: Option<Room>,
@@ -185,8 +185,8 @@ impl LargeValues {
     pub(super) fn on_room(&mut self, event: &RoomEvent, rooms: &mut Rooms, now: Instant) {
         let Some(payloads) = self.payloads.get_mut() else { return };
         match event {
-            // Collect the references among the retained values that were read from disk, so that their large
-            // payloads are kept.
+            // Collect the references among the retained messages that were read from disk, so that their
+            // large payloads are kept.
             RoomEvent::Joined(room) if payloads.has_disk() => rooms.note_retained(room),
             RoomEvent::Left(room) => payloads.on_left(room),
             _ => {}

@@ -1,8 +1,7 @@
 //! Implements the command `ping`: measures one round trip to a peer, and reports the path that it took.
 //!
-//! The measurement uses libp2p's ping protocol, which every release answers. A *lease* makes the node dial the
-//! peer if necessary, and names the best connection, which files and forwarded ports use too. A *hole punch*
-//! is the attempt to replace a relayed connection by a direct one.
+//! The measurement uses libp2p's ping protocol. A lease makes the node dial the peer if necessary, and names
+//! the best connection, which files and forwarded ports use too.
 
 use std::{
     future::poll_fn,
@@ -162,7 +161,7 @@ impl Node {
         if peer == *self.swarm.local_peer_id() {
             return Err(Refusal::Itself(peer));
         }
-        // A search in BitTorrent's mainline DHT takes much longer than a dial.
+        // A search in the mainline DHT takes much longer than a dial.
         let may_need_search = self.meeting.is_on() && !self.connections.table.has(&peer);
         let timeout = timeout.unwrap_or(if may_need_search { TUNNEL_SEEK_TIMEOUT } else { PING_WAIT });
         let pings = self.pings.get_mut().ok_or(Refusal::NotBuilt(features::CONTROL.noun))?;

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use super::payloads::LargeValues;
+use super::payloads::LargePayloads;
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
@@ -15,7 +15,7 @@ use crate::{
 
 /// Passes the memory usage to the subsystems that shrink when memory is short. `mesh` is the gossip router,
 /// and `large` handles the payloads that are too large to travel in a message.
-pub(super) fn poll(mesh: &mut Router, rooms: &mut Rooms, large: &mut LargeValues, now: Instant) {
+pub(super) fn poll(mesh: &mut Router, rooms: &mut Rooms, large: &mut LargePayloads, now: Instant) {
     if let Some(usage) = memory::usage(now) {
         mesh.limit_cache(usage.window());
         rooms.on_memory(&usage);

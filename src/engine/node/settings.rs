@@ -4,7 +4,7 @@
 //! `config.kept` has the paths of the node's state files, and is `None` if the node keeps no such files.
 
 use crate::{
-    base::{features, limits::HISTORY_AGE, model::DiskKeep},
+    base::{features, model::DiskKeep},
     engine::{
         direct::MailSettings,
         peering::Settings,
@@ -34,7 +34,7 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
     }
 }
 
-/// Returns the settings for direct messages, which go to one peer outside any room.
+/// Returns the settings for direct messages.
 pub(crate) fn mail(config: &Config) -> MailSettings<'_> {
     MailSettings {
         config: &config.mail,
@@ -65,15 +65,12 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
     }
     let Some(dir) = config.history.as_deref() else { return DiskKeep::default() };
     DiskKeep {
-        // The `Config` of release 0.2 has only `keep`, and no `disk`. So without an age for the disk,
-        // `keep.age` applies to the disk too, unless it is the default, `HISTORY_AGE`.
-        age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
-        bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,
         // Unless `--sync` was set explicitly, syncs are lazy where they would wear out flash memory.
         is_lazy: if config.has_explicit_sync { config.disk.is_lazy } else { sync::is_on_raw_flash(dir) },
         is_of_leaf: config.secrets.iter().any(|(_, secret)| secret.is_leaf),
         keeps_conversations: config.remembers,
+        ..config.disk
     }
 }
 

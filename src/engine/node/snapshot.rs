@@ -4,10 +4,16 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::Node;
+use super::{Node, meeting};
 use crate::{
     base::model::Room,
-    engine::api::{By, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest},
+    engine::{
+        api::{
+            By, MonitoredDevice, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
+            roster::{LeafState, RosterAnswer, RosterChange},
+        },
+        settings::Grantee,
+    },
     net::{connections::table::ConnectionTable, nat::report::Reachability, scope},
 };
 
@@ -29,6 +35,9 @@ fn snapshot(node: &Node) -> Snapshot {
         room,
     };
     let (connections, peers) = count_connections(&node.connections.table);
+    let (devices, waiting_leaves) = devices(node);
+    let (registrations, refusals) =
+        node.relaying.counters(node.swarm.behaviour().relay_refusals()).unwrap_or_default();
     Snapshot {
         rooms: node.rooms.membership().infos(mesh).into_iter().map(room_snapshot).collect(),
         connections,
@@ -47,7 +56,65 @@ fn snapshot(node: &Node) -> Snapshot {
         // The state of the configured bootstrap peers, relays and STUN servers.
         named: node.connectivity().named_hosts(Instant::now()),
         stun: None,
+        lost: node.api.metrics.losses(),
+        history_extents: node.rooms.history_extents(),
+        mainline: meeting::status(&node.meeting),
+        devices,
+        waiting_leaves,
+        registrations,
+        refusals,
     }
+}
+
+/// Lists the devices that have metrics, and counts those that wait for approval as leaves.
+fn devices(node: &Node) -> (Vec<MonitoredDevice>, usize) {
+    let mut devices = Vec::new();
+    let mut waiting_leaves = 0;
+    let now = (node.rooms.clocks().time().ms() / 1000) as u32;
+    for room in node.rooms.membership().room_names() {
+        // Anybody who reaches the port can read the names, so members are listed only if `--fleet` names
+        // their room.
+        let lists_members = node.reloads.config().tunnels.fleet.contains(&Grantee::Room(room.clone()));
+        if !node.leaves.is_hub() && !lists_members {
+            continue;
+        }
+        // With `RosterChange::None`, this only reads the roster. The `fleet` in the answer has the leaves.
+        let Ok(RosterAnswer { roster, fleet, .. }) = node.devices().roster_after(room, RosterChange::None)
+        else {
+            continue;
+        };
+        for member in &roster.devices {
+            if !lists_members || member.is_removed || member.is_local {
+                continue;
+            }
+            let name = member.nick.as_ref().or(member.name.as_ref().map(|name| name.whole()));
+            devices.push(MonitoredDevice {
+                room: room.clone(),
+                peer: member.peer.to_base58(),
+                name: name.map(ToString::to_string).unwrap_or_default(),
+                version: member.version.clone(),
+                last_seen: if member.is_online { now } else { member.last_seen.unwrap_or(0) },
+                backlog: member.backlog,
+                awaits_commands: None,
+            });
+        }
+        for leaf in &fleet.leaves {
+            match leaf.state {
+                LeafState::Enrolled => devices.push(MonitoredDevice {
+                    room: room.clone(),
+                    peer: leaf.peer.to_base58(),
+                    name: leaf.name.to_string(),
+                    version: Some(leaf.version.clone()),
+                    last_seen: leaf.last_seen,
+                    backlog: Some(leaf.backlog),
+                    awaits_commands: Some(leaf.awaits_commands),
+                }),
+                LeafState::Waiting => waiting_leaves += 1,
+                LeafState::Removed => {}
+            }
+        }
+    }
+    (devices, waiting_leaves)
 }
 
 /// Counts the connections by their labels, and the peers by the labels of their best connection. Every

@@ -58,7 +58,7 @@ pub(super) enum LoopEvent {
     Blobs(crate::engine::blobs::Event),
     /// An event about direct messages, which go to one peer outside any room.
     Mail(direct::Input),
-    /// An event of the links between a hub and its leaves, the devices that reach a room only through it.
+    /// An event of the links between a hub and its leaves.
     Leaves(leaves::Event),
     /// An event of the heartbeats that detect silent members.
     Pulse(StreamEvent<PulseResult>),
@@ -73,7 +73,7 @@ pub(super) enum LoopEvent {
     /// A peer has opened a stream for forwarded ports.
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
-    /// An event of the search for peers in the mainline DHT, which is BitTorrent's.
+    /// An event of the search for peers in the mainline DHT.
     Meeting(crate::engine::meeting::Event),
     /// An event of Kademlia.
     Dht(super::dht::Event),

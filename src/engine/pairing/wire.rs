@@ -15,10 +15,8 @@
 //! poses as the guest gets only a nonce. One that poses as the host gets a proof, but to find the code from
 //! it, it would have to try 2⁷⁵ codes in the ten minutes for which a code is valid.
 //!
-//! A greeting is a length-prefixed protobuf string, with a line each for the sender's name, the permissions
-//! that it grants, an invitation, and the word `receipt`. Further lines are ignored. A guest of version 0.3
-//! sends neither that word nor the receipt. Until the host has the receipt, the same guest may repeat the
-//! exchange, and both ends keep the secret of the last exchange.
+//! A greeting is a length-prefixed protobuf string, which `node/pairing/greeting.rs` describes. Until the host
+//! has the receipt, the same guest may repeat the exchange, and both ends keep the secret of the last exchange.
 
 use std::{
     io,
@@ -41,9 +39,6 @@ use crate::{
 pub(super) const PAIRING_GREETING_BYTES: usize = INVITATION_BYTES + 2048;
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
-
-/// The fourth line of a greeting, which announces support for the receipt.
-pub(super) const RECEIPT: &str = "receipt";
 
 /// A nonce, a proof or a secret.
 type Bytes = [u8; 32];

@@ -1,6 +1,6 @@
 //! Measures the throughput of a path by sending many pings at once, which every libp2p peer echoes.
 //!
-//! Such a measurement is a *probe*. This is the I/O behind the decisions in `trial.rs`.
+//! Such a measurement is a probe. This is the I/O behind the decisions in `trial.rs`.
 
 use std::{
     future::poll_fn,

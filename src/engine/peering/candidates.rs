@@ -9,7 +9,7 @@
 //! 3. peers of the local network, to find out their rooms;
 //! 4. while a room has no neighbour, peers to which this node was connected before its restart.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use libp2p::PeerId;
@@ -19,6 +19,15 @@ use crate::base::{
     flat::FlatMap,
     model::{Room, limits::ROOMS},
 };
+
+/// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
+const LAN_PEERS: usize = 16;
+
+/// Maximum number of peers of the local network that are remembered.
+const LAN_KNOWN: usize = 256;
+
+/// How long a peer of the local network that shares no room with this node is not dialled again.
+const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
 /// The state of connections and rooms that [`Candidates`] reads.
 pub(crate) trait ConnectionView {
@@ -106,7 +115,7 @@ impl Candidates {
 
     /// Adds a peer of the local network.
     pub(crate) fn lan(&mut self, peer: PeerId, now: Instant) {
-        if self.lan.len() < limits::LAN_KNOWN {
+        if self.lan.len() < LAN_KNOWN {
             self.lan.get_or_insert(peer, now);
         }
     }
@@ -118,7 +127,7 @@ impl Candidates {
     /// Notes that a peer of the local network is of no use at present, so that it is not dialled again soon.
     pub(crate) fn unused(&mut self, peer: &PeerId, now: Instant) {
         if let Some(next_check) = self.lan.get_mut(peer) {
-            *next_check = now + limits::UNUSED_BACKOFF;
+            *next_check = now + UNUSED_BACKOFF;
         }
     }
 
@@ -129,7 +138,7 @@ impl Candidates {
         }
         let can_dial = |peer: &PeerId| !view.is_connected(peer) && view.is_due(peer);
         let connected_lan_peers = self.lan.keys().filter(|peer| view.is_connected(peer)).count();
-        if connected_lan_peers < limits::LAN_PEERS
+        if connected_lan_peers < LAN_PEERS
             && let Some((peer, _)) =
                 self.lan.iter().find(|(peer, next_check)| **next_check <= now && can_dial(peer))
         {
@@ -367,7 +376,7 @@ mod tests {
         assert_eq!(candidates.next(&view, now, 0), Some(lan));
         candidates.unused(&lan, now);
         assert_eq!(candidates.next(&view, now, 0), None);
-        assert_eq!(candidates.next(&view, now + limits::UNUSED_BACKOFF, 0), Some(lan));
+        assert_eq!(candidates.next(&view, now + UNUSED_BACKOFF, 0), Some(lan));
         candidates.joined(&room("another"), now);
         assert_eq!(candidates.next(&view, now, 0), Some(lan), "it may be in this room");
     }
@@ -376,8 +385,8 @@ mod tests {
     fn only_some_peers_of_a_large_local_network_are_dialled() {
         let (view, mut candidates) = (FakeView::default(), Candidates::default());
         (0..10_000).for_each(|_| candidates.lan(PeerId::random(), Instant::now()));
-        assert_eq!(candidates.lan.len(), limits::LAN_KNOWN);
-        assert_eq!(all(&candidates, &view, Instant::now()).len(), limits::LAN_PEERS);
+        assert_eq!(candidates.lan.len(), LAN_KNOWN);
+        assert_eq!(all(&candidates, &view, Instant::now()).len(), LAN_PEERS);
     }
 
     #[test]

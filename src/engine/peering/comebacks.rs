@@ -1,9 +1,9 @@
 //! Extra dials of peers that were lost a moment ago, and may be back at their relays while a regular dial
 //! still hangs.
 //!
-//! A dial fails only when all of its addresses have failed. A circuit (a connection through a relay) is
-//! refused at once while the peer has no reservation there. But an address that does not answer takes ten
-//! seconds to fail, and the next regular dial waits for that. So the circuits are tried again meanwhile.
+//! A dial fails only when all of its addresses have failed. A circuit is refused at once while the peer has
+//! no reservation there. But an address that does not answer takes ten seconds to fail, and the next regular
+//! dial waits for that. So the circuits are tried again meanwhile.
 
 use std::time::{Duration, Instant};
 

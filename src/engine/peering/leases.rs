@@ -10,12 +10,15 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
-    limits,
 };
 use crate::{
     base::{features, logs},
     net::{CircuitLimit, connections::table::AGENT, scope},
 };
+
+/// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation
+/// there.
+const LEASE_RELAYS: usize = 3;
 
 impl Connections {
     /// Gives each lease the best connection to its peer, and dials the peers that have none.
@@ -98,7 +101,7 @@ impl Connections {
         // unconfirmed addresses are subject to a rate limit.
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
         let book_count = addrs.len();
-        let max_addrs = addrs.len() + limits::LEASE_RELAYS;
+        let max_addrs = addrs.len() + LEASE_RELAYS;
         for (relay, entry) in &self.table.peers {
             let Some(relay_addr) = &entry.dialled else { continue };
             if !entry.is_relay || scope::is_circuit(relay_addr) {

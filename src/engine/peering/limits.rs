@@ -15,10 +15,6 @@ use crate::{
 
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
-/// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation
-/// there.
-pub(crate) const LEASE_RELAYS: usize = 3;
-
 // `MESH` has the usual, the lowest and the highest size of a gossip mesh.
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 
@@ -31,10 +27,6 @@ pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 /// How long no message must have been sent or received before the worse of two connections is closed, if the
 /// peer cannot be asked for lost messages. This is longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
-
-/// How often a surplus connection is looked at again while it is kept because it may carry circuits (relayed
-/// connections), which would close with it.
-pub(crate) const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
 /// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts
 /// add and remove interfaces all the time.
@@ -62,15 +54,6 @@ pub const ROOM_NEIGHBOURS: usize = 6;
 
 /// Maximum number of dial candidates that are remembered for each room, at about 60 bytes each.
 pub const CANDIDATES: usize = 64;
-
-/// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
-pub(crate) const LAN_PEERS: usize = 16;
-
-/// Maximum number of peers of the local network that are remembered.
-pub(crate) const LAN_KNOWN: usize = 256;
-
-/// How long a peer of the local network that shares no room with this node is not dialled again.
-pub(crate) const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
 /// How long a peer that is being dialled or is newly connected counts as a neighbour in a room, although it
 /// has not subscribed yet. After that, another peer is dialled instead.

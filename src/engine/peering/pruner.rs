@@ -26,6 +26,10 @@ use crate::{
 /// over the better connection.
 const SURPLUS_EXCHANGE_GRACE: Duration = Duration::from_secs(30);
 
+/// How often a surplus connection is looked at again while it is kept because it may carry circuits, which
+/// would close with it.
+const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
+
 impl Connections {
     /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that
     /// dialled closes an unused connection: the other end may need it.
@@ -185,8 +189,7 @@ impl Connections {
             }
         }
         if !has_surplus_left {
-            self.table.surplus =
-                has_circuits.then_some(Surplus { due: now + limits::SURPLUS_CIRCUIT, messages });
+            self.table.surplus = has_circuits.then_some(Surplus { due: now + SURPLUS_CIRCUIT, messages });
         }
     }
 

@@ -5,7 +5,7 @@
 //! short of CPU would delay each other more and more. This module does no I/O and takes the time as an
 //! argument.
 //!
-//! The code calls this timeout the *patience*.
+//! The code calls this timeout the patience.
 
 use std::time::{Duration, Instant};
 

@@ -2,11 +2,14 @@
 
 use libp2p::PeerId;
 
-use super::{ConfigError, at_most, limits};
+use super::{ConfigError, at_most};
 use crate::base::{
     features,
     model::{limits::PEER_ID_CHARS, spelling},
 };
+
+/// Maximum number of peers in each of `--allow` and `--deny`. A configuration file has room for some more.
+const LISTED_PEERS: usize = 1024;
 
 /// Returns the allowed and the denied peers. Fails if a peer is in both lists.
 pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
@@ -24,7 +27,7 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
 
 /// Parses the values of an option as peer IDs.
 pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
-    at_most(option, values.len(), limits::LISTED_PEERS)?;
+    at_most(option, values.len(), LISTED_PEERS)?;
     let peer = |value: &String| {
         let quoted = || value.chars().take(PEER_ID_CHARS).collect();
         spelling::peer(value).ok_or_else(|| ConfigError::Peer { option, value: quoted() })
@@ -45,7 +48,7 @@ mod tests {
         assert!(error(&of(&[ada, eve]), &of(&[eve])).contains(&eve.to_string()));
         assert!(error(&[], &["mallory".into()]).starts_with("--deny 'mallory' is not"));
         assert!(error(&["1".repeat(9000)], &[]).len() < 200);
-        let many = vec![ada.to_string(); limits::LISTED_PEERS + 1];
+        let many = vec![ada.to_string(); LISTED_PEERS + 1];
         assert!(error(&many, &[]).starts_with("--allow was given more than"));
     }
 }

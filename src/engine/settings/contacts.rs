@@ -51,8 +51,8 @@ pub(crate) struct Grant {
     pub(crate) to: Grantee,
     pub(crate) permission: Permission,
     /// If the permission was given to a name in a roster: that name in each room that had it. The permission
-    /// is valid only while all of these rooms give the peer its name. Otherwise an operator (a peer that may
-    /// control this node) that one room has removed could keep reading that room through this node.
+    /// is valid only while all of these rooms give the peer its name. Otherwise an operator that one room has
+    /// removed could keep reading that room through this node.
     pub(crate) namings: Vec<Naming>,
     /// Whether the permission is suspended because one of `namings` is not known to be true at present. A new
     /// or loaded grant with namings is suspended until they are checked. This is not stored.

@@ -70,6 +70,8 @@ pub(crate) enum ConfigError {
     Keep(String),
     #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K{more}", more = spelling::ambiguity(.0))]
     KeepBytes(String),
+    #[error("--keep-disk '{0}' is not a size from 1M, as 500M or 20G{more}", more = spelling::ambiguity(.0))]
+    KeepDisk(String),
     #[error("--log-format '{0}' is not known; use full, timed, plain or journal")]
     LogFormat(String),
     #[error("there is no configuration file to read: this node was started without --config")]

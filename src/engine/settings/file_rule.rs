@@ -1,11 +1,15 @@
 //! Parses the rules that say which peers may send files to this node, up to what size, and into which
 //! directory.
 
-use super::{ConfigError, Grantee, at_most, grantee::rule_parts, limits};
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
 use crate::{
     base::{features, files::expanded, model::spelling},
     engine::limits::FILE_BYTES,
 };
+
+/// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each file that a peer offers is
+/// compared with all of them.
+const FILE_RULES: usize = 256;
 
 /// A rule for incoming files. Written as `[SIZE from] GRANTEE [to DIR]`, for example `100M from room family
 /// to /srv/inbox`.
@@ -27,7 +31,7 @@ pub(crate) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>
     if features::TRANSFERS.is_built {
         for (option, values, is_automatic) in [("accept-files", accept, true), ("allow-files", allow, false)]
         {
-            at_most(option, values.len(), limits::FILE_RULES)?;
+            at_most(option, values.len(), FILE_RULES)?;
             for value in values {
                 let rule = rule(value, is_automatic);
                 rules.push(rule.ok_or_else(|| ConfigError::FileRule { option, value: value.clone() })?);

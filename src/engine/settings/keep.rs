@@ -37,11 +37,9 @@ pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
 
 /// Parses `--keep-disk`.
 pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
-    spelling::size(value, 0).filter(|bytes| *bytes >= limits::MIN_KEEP_DISK_BYTES).ok_or_else(|| {
-        let why = format!("'{value}' is not a size from 1M, as 500M or 20G{}", spelling::ambiguity(value));
-        // The variants of `ConfigError` are fixed since version 0.2, and this one accepts any sentence.
-        ConfigError::Grant { option: "keep-disk", why }
-    })
+    spelling::size(value, 0)
+        .filter(|bytes| *bytes >= limits::MIN_KEEP_DISK_BYTES)
+        .ok_or_else(|| ConfigError::KeepDisk(value.into()))
 }
 
 /// Returns the default of `--keep-bytes`, in whole MiB: a share of the machine's memory, or of the lowest

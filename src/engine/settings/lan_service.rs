@@ -1,7 +1,4 @@
 //! The services by which a peer reaches into a router's network, other than by an address.
-//!
-//! `Service` is released and cannot get new variants, so each of these travels as a `Service::Named` whose
-//! name no program can serve.
 
 use crate::{base::model::spelling, engine::limits};
 

@@ -1,4 +1,4 @@
-//! Whether a node uses BitTorrent's mainline DHT, and through which hosts it joins that DHT.
+//! Whether a node uses the mainline DHT, and through which hosts it joins that DHT.
 
 use crate::net::server_name::ServerName;
 

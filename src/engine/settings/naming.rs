@@ -1,8 +1,7 @@
 //! The roster name on which a permission depends.
 //!
-//! A permission that the user gives to a name in the roster (member list) of a private room is revoked when
-//! that device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that
-//! purpose.
+//! A permission that the user gives to a name in the roster of a private room is revoked when that device is
+//! renamed or removed. The file of contacts stores a [`Naming`] with the permission for that purpose.
 //!
 //! A device's name has two parts, the person and the device, as in `ada/phone`.
 

@@ -11,8 +11,8 @@ pub(crate) struct NamedRooms {
     pub(crate) rooms: Vec<Room>,
     /// The addresses of members, from the invitations.
     pub(crate) invitation_addrs: Vec<Multiaddr>,
-    /// The peers that have issued the invitations, if an invitation says that its issuer can be found in
-    /// BitTorrent's mainline DHT.
+    /// The peers that have issued the invitations, if an invitation says that its issuer can be found in the
+    /// mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The secrets from the invitations to private rooms.
     pub(crate) secrets: Vec<(Room, Secret)>,

@@ -8,8 +8,7 @@ use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 use crate::base::model::Room;
 
-/// The key of the fault (a problem that the node reports while it lasts) that says that the node's program
-/// was replaced or deleted since its start.
+/// The key of the fault that says that the node's program was replaced or deleted since its start.
 pub(crate) const REPLACED_PROGRAM_FAULT: &str = "program";
 
 /// Information about the options behind a node's `Config`. The default is for a node that is embedded in
@@ -61,8 +60,8 @@ pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// `start`, so that every reload reports it until it has its original value again.
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges;
 
-    /// Resolves the names of contacts (paired peers) in the options with `list`, and updates `config`.
-    /// Returns whether the options have any such names.
+    /// Resolves the names of contacts in the options with `list`, and updates `config`. Returns whether the
+    /// options have any such names.
     fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool;
 }
 

@@ -17,10 +17,6 @@ const EXEC: &str = "/exec";
 /// The prefix of a service's name in a call of `warren ask --any`.
 const ANY_PREFIX: &str = "/any/";
 
-/// The prefix of the name under which a permission for a subnet is listed among the services. No channel can
-/// have such a name.
-const SUBNET_PREFIX: &str = "/subnet/";
-
 /// The values of `--allow-forward`, `--operator`, `--allow-exec` and `--fleet`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TunnelConfig {
@@ -66,6 +62,13 @@ pub(crate) enum Service {
     Control,
     /// The metrics, once, as OpenMetrics text. Written `/metrics`.
     Metrics,
+    /// The jobs of `warren exec`. Written `/exec`.
+    Exec,
+    /// A call of `warren ask --any` to the service of a program. Written `/any/NAME`.
+    Any(String),
+    Lan(LanService),
+    /// The devices of a subnet. This appears only in permissions, and no channel leads to it.
+    Subnet(Subnet),
 }
 
 impl TunnelConfig {
@@ -86,7 +89,7 @@ impl TunnelConfig {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
                 }
                 let service = match port.parse() {
-                    Err(_) if Subnet::is_meant(port) => Service::subnet(&port.parse()?),
+                    Err(_) if Subnet::is_meant(port) => Service::Subnet(port.parse()?),
                     port => Service::Port(port?),
                 };
                 config.grants.push((service, grantee(peer)?));
@@ -105,7 +108,7 @@ impl TunnelConfig {
         }
         if features::EXEC.is_built {
             parse_each("allow-exec", allow_exec, &mut |value| {
-                config.grants.push((Service::exec(), grantee(value)?));
+                config.grants.push((Service::Exec, grantee(value)?));
                 Ok(())
             })?;
         }
@@ -145,7 +148,7 @@ impl ForwardEnds {
     /// either is.
     pub(crate) fn parse(local: &str, target: &str) -> Result<Self, String> {
         if let Some((host, number)) = named_host(target) {
-            let ends = Self::to_service(local, Service::lan(&LanService::host(host, number)?))?;
+            let ends = Self::to_service(local, Service::Lan(LanService::host(host, number)?))?;
             if ends.listen.is_udp || target.ends_with("/udp") {
                 return Err(format!(
                     "'{target}' has a name, which works only for TCP; give the device's address"
@@ -167,8 +170,8 @@ impl ForwardEnds {
 
     /// Returns the destination as a user writes it.
     pub(crate) fn target(&self) -> String {
-        match self.service.as_lan() {
-            Some(LanService::Host(host, port)) => format!("{host}:{port}"),
+        match &self.service {
+            Service::Lan(LanService::Host(host, port)) => format!("{host}:{port}"),
             _ => self.service.to_string(),
         }
     }
@@ -239,51 +242,25 @@ impl Service {
         Ok(Service::Named(name.into()))
     }
 
-    /// Returns the service that runs the jobs of `warren exec`.
-    pub(crate) fn exec() -> Self {
-        Service::Named(EXEC.into())
-    }
-
-    /// Returns the entry of [`TunnelConfig::grants`] that stands for the devices of a subnet.
-    pub(crate) fn subnet(subnet: &Subnet) -> Self {
-        Service::Named(format!("{SUBNET_PREFIX}{subnet}"))
-    }
-
-    /// The inverse of [`Self::subnet`].
-    pub(crate) fn as_subnet(&self) -> Option<Subnet> {
-        let Service::Named(name) = self else { return None };
-        name.strip_prefix(SUBNET_PREFIX)?.parse().ok()
-    }
-
-    pub(crate) fn lan(service: &LanService) -> Self {
-        Service::Named(service.name())
-    }
-
-    /// The inverse of [`Self::lan`].
-    pub(crate) fn as_lan(&self) -> Option<LanService> {
-        let Service::Named(name) = self else { return None };
-        LanService::parse(name)
-    }
-
     /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's
     /// service. The result is a pooled service: the callee first sends its tags, and then signals when it is
     /// free.
     pub(crate) fn pooled(name: &str) -> Result<Self, String> {
         if name == EXEC {
-            return Ok(Service::exec());
+            return Ok(Service::Exec);
         }
         Service::named(name)?;
         let max_bytes = limits::SERVICE_NAME_BYTES - ANY_PREFIX.len();
         if name.len() > max_bytes {
             return Err(format!("'{name}' is too long for --any; use a name of up to {max_bytes} letters"));
         }
-        Ok(Service::Named(format!("{ANY_PREFIX}{name}")))
+        Ok(Service::Any(name.into()))
     }
 
     /// Returns the service whose permission a channel with this name needs.
     pub(crate) fn of_channel(name: &str) -> Option<Self> {
         if features::EXEC.is_built && name == EXEC {
-            return Some(Service::exec());
+            return Some(Service::Exec);
         }
         match name.strip_prefix(ANY_PREFIX) {
             Some(name) if features::EXEC.is_built => Service::named(name).ok(),
@@ -292,13 +269,12 @@ impl Service {
     }
 
     pub(crate) fn is_exec(&self) -> bool {
-        matches!(self, Service::Named(name) if name == EXEC)
+        matches!(self, Service::Exec)
     }
 
     /// Whether this is a result of [`Self::pooled`].
     pub(crate) fn is_pooled(&self) -> bool {
-        features::EXEC.is_built
-            && matches!(self, Service::Named(name) if name == EXEC || name.starts_with(ANY_PREFIX))
+        features::EXEC.is_built && matches!(self, Service::Exec | Service::Any(_))
     }
 
     pub(crate) fn is_udp(&self) -> bool {
@@ -314,7 +290,7 @@ impl FromStr for Service {
             "/control" => Ok(Service::Control),
             "/metrics" => Ok(Service::Metrics),
             _ => match LanService::parse(text) {
-                Some(lan_service) => Ok(Service::lan(&lan_service)),
+                Some(lan_service) => Ok(Service::Lan(lan_service)),
                 None => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
             },
         }
@@ -328,6 +304,10 @@ impl fmt::Display for Service {
             Service::Named(name) => f.write_str(name),
             Service::Control => f.write_str("/control"),
             Service::Metrics => f.write_str("/metrics"),
+            Service::Exec => f.write_str(EXEC),
+            Service::Any(name) => write!(f, "{ANY_PREFIX}{name}"),
+            Service::Lan(service) => f.write_str(&service.name()),
+            Service::Subnet(subnet) => subnet.fmt(f),
         }
     }
 }
@@ -358,7 +338,7 @@ mod tests {
     fn a_pooled_call_needs_the_permission_of_a_served_name_and_reaches_nothing_else() {
         let served = features::EXEC.is_built.then(|| Service::Named("exec".into()));
         assert_eq!(Service::of_channel("/any/exec"), served);
-        assert_ne!(Service::of_channel("/any/exec"), Some(Service::exec()));
+        assert_ne!(Service::of_channel("/any/exec"), Some(Service::Exec));
         for name in ["/any//exec", "/any//control", "/any/22", "/any/127.0.0.1:22", "/any/"] {
             assert_eq!(Service::of_channel(name), None, "{name}");
         }

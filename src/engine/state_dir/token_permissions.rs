@@ -6,7 +6,7 @@
 //! beside the token:
 //!
 //! ```text
-//! warren token permissions 1
+//! warren token rights 1
 //! limited                  or: all, editing
 //! ```
 

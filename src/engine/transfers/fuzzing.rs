@@ -30,8 +30,8 @@ use crate::{
 /// If the receiver panics, loses a byte at a cut, stores other bytes than were sent, or makes anything outside its directory.
 pub fn file(input: &[u8]) {
     let Some((&mode, mut data)) = input.split_first() else { return };
-    let (is_old, is_damaged) = (mode & 1 == 1, mode & 2 == 2);
-    let version = if is_old { Version::One } else { Version::ALL[1 + usize::from(mode >> 2 & 1)] };
+    let is_damaged = mode & 2 == 2;
+    let version = Version::ALL[usize::from(mode >> 2 & 1)];
     if let Ok(reply) = smol::future::block_on(Reply::read(&mut { data })) {
         assert!(!reply.exceptions.contains(char::is_control));
     }
@@ -39,22 +39,17 @@ pub fn file(input: &[u8]) {
         assert!(data[1..].starts_with(&preface.encode()[1..]));
     }
     let preface = if version == Version::Three { Preface::default().encode() } else { Vec::new() };
-    let Ok(offer) = smol::future::block_on(Offer::read(&mut data, version)) else { return };
+    let Ok(offer) = smol::future::block_on(Offer::read(&mut data)) else { return };
     assert!(
         name::safe(&offer.name) == offer.name && !offer.name.starts_with('.') && !offer.name.contains('/')
     );
-    let again = smol::future::block_on(Offer::read(&mut &*offer.encode(), version));
+    let again = smol::future::block_on(Offer::read(&mut &*offer.encode()));
     assert!(again.is_ok_and(|again| again.encode() == offer.encode()));
     let Some(scratch) = Scratch::new() else { return };
     let data = &data[..data.len().min(limits::PIECE_BYTES)];
     let (mut worker, mut buffer) =
         (receiver(offer, data.len(), &scratch), vec![0; HASH_BYTES + limits::PIECE_BYTES]);
-    // The old protocol does not resume inside a piece.
-    let step = if is_old {
-        usize::MAX
-    } else {
-        (data.len() * (1 + usize::from(mode >> 2)) / 48).max(data.len() / 4 + 1)
-    };
+    let step = (data.len() * (1 + usize::from(mode >> 2)) / 48).max(data.len() / 4 + 1);
     let mut expected = 0;
     for attempt in 0..10 {
         let mut hash = sha256(data);
@@ -106,17 +101,16 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
         state: TransferState::Waiting,
         cause: String::new(),
     };
-    let (traits, skipped, file) = (traits.unwrap_or_default(), String::new(), String::new());
     let record = Record {
         transfer,
         token,
         source_version: 0,
         traits,
-        skipped,
+        skipped: String::new(),
         list: None,
         has_begun: false,
         first_number: None,
-        file,
+        file: String::new(),
         faults: Default::default(),
     };
     let (reports, stop) = (async_channel::bounded(1).0, async_channel::bounded(1).1);

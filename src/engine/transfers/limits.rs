@@ -8,14 +8,6 @@ use crate::net::limits::YAMUX_STREAMS;
 /// memory.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
-/// Number of pieces between two syncs of an incomplete file: 8 MiB. No more than that is lost in a power cut,
-/// or verified again when a transfer resumes.
-pub(crate) const PIECES_PER_SYNC: u64 = 32;
-
-/// A transfer leaves this many bytes free, or a tenth of the file system if that is less. A router with full
-/// flash cannot save its settings.
-pub(crate) const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;
-
 /// Maximum number of transfers in a node's list. Finished ones stay until their slot is needed, so that a
 /// repeated offer gets the same verdict.
 pub const TRANSFERS: usize = 64;
@@ -44,15 +36,6 @@ pub(crate) const TRANSFER_THREADS: usize = 4;
 /// How long a stream may carry no data before it counts as broken, and how long a client may pause in an
 /// upload.
 pub(crate) const TRANSFER_STALL: Duration = Duration::from_secs(60);
-
-/// How long a transfer waits for its peer, or for acceptance, before it fails. A restart resets this time.
-pub(crate) const TRANSFER_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// The pause before an interrupted transfer is offered again. It doubles while no piece gets through.
-pub(crate) const TRANSFER_RETRY_FIRST: Duration = Duration::from_millis(100);
-
-/// The longest pause before an interrupted transfer is offered again.
-pub(crate) const TRANSFER_RETRY_MOST: Duration = Duration::from_secs(60);
 
 /// Minimum interval between two reports of a transfer's progress. It is short enough for a progress bar.
 pub(crate) const TRANSFER_REPORT: Duration = Duration::from_millis(500);

@@ -70,10 +70,10 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
     Ok(summary)
 }
 
-/// Returns a packer for the folder as it was offered, and the entries that were left out at that time.
+/// Returns a packer for the folder as it was offered.
 ///
 /// A list that is damaged or missing is rebuilt. That works if the folder has not changed.
-pub(super) fn open(record: &mut Record) -> io::Result<(Packer, Exceptions)> {
+pub(super) fn open(record: &mut Record) -> io::Result<Packer> {
     match read(record) {
         // Out of file descriptors. The list may be intact, and could not be rebuilt if the folder has
         // changed.
@@ -107,7 +107,7 @@ fn write(
 
 /// Opens the stored list, and fails unless it matches the size and the fingerprint in the record. For a
 /// folder, the record keeps the fingerprint as its `source_version`.
-fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
+fn read(record: &Record) -> io::Result<Packer> {
     let mut input = BufReader::new(match &record.list {
         Some(file) => file.try_clone()?,
         None => files::open(&record.list_path().ok_or(io::ErrorKind::NotFound)?)?,
@@ -124,7 +124,7 @@ fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
         return Err(changed());
     }
     input.seek(SeekFrom::Start(MAGIC.len() as u64))?;
-    Ok((Packer::listed(record.source(), input), summary.exceptions))
+    Ok(Packer::listed(record.source(), input))
 }
 
 impl Summary {

@@ -25,7 +25,6 @@ use rustix::{
 };
 
 use super::{
-    limits,
     placer::{self, Placer},
     record::Record,
     unpacker::{self, Unpacker},
@@ -51,10 +50,18 @@ use crate::{
 const FILE_SPARE_INODES: u64 = 20_000;
 
 /// Number of bytes between two syncs.
-const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
+const SYNC_BYTES: u64 = PIECES_PER_SYNC * PIECE;
 
 /// The first line of a checkpoint.
 const CHECKPOINT_MAGIC: &[u8] = b"warren folder 2\n";
+
+/// Number of pieces between two syncs of an incomplete file: 8 MiB. No more than that is lost in a power cut,
+/// or verified again when a transfer resumes.
+const PIECES_PER_SYNC: u64 = 32;
+
+/// A transfer leaves this many bytes free, or a tenth of the file system if that is less. A router with full
+/// flash cannot save its settings.
+const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;
 /// The first line of a checkpoint of version 1, which is still read.
 const CHECKPOINT_MAGIC_V1: &[u8] = b"warren folder 1\n";
 
@@ -367,8 +374,7 @@ pub(crate) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let [total_bytes, free] =
         [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
     // Some file systems report no size.
-    let fits =
-        total_bytes == 0 || free.saturating_sub(limits::FILE_SPARE_BYTES.min(total_bytes / 10)) >= bytes;
+    let fits = total_bytes == 0 || free.saturating_sub(FILE_SPARE_BYTES.min(total_bytes / 10)) >= bytes;
     let has_inodes = system.f_ffree >= FILE_SPARE_INODES.min(system.f_files / 10);
     if fits && has_inodes { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }

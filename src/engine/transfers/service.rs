@@ -66,7 +66,7 @@ const OFFER_RATE: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limit
 /// All file transfers of a node.
 pub(crate) struct Transfers {
     /// The listener for each version of the protocol.
-    protocols: [(Protocol<()>, Version); 3],
+    protocols: [(Protocol<()>, Version); 2],
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
@@ -231,7 +231,7 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocols: [one, two, three], slots, pending, callers, reports, .. } = self;
+        let Self { protocols: [two, three], slots, pending, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
             if let Some(slot) = pending.poll_checked(slots, cx) {
                 slots.push(slot);
@@ -270,7 +270,7 @@ impl Transfers {
             StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, *version),
             StreamEvent::Done(()) => Event::Changed,
         };
-        let inbound = future::or(inbound(three), future::or(inbound(two), inbound(one)));
+        let inbound = future::or(inbound(three), inbound(two));
         future::or(report, future::or(step, inbound)).await
     }
 
@@ -344,9 +344,7 @@ impl Transfers {
             OfferStatus::Busy.send_and_close(stream);
         } else {
             let read = async move {
-                Offer::read(&mut stream, version)
-                    .await
-                    .map(|offer| StreamProgress::OfferRead(stream, version, offer))
+                Offer::read(&mut stream).await.map(|offer| StreamProgress::OfferRead(stream, version, offer))
             };
             self.callers.push((peer, slot::with_timeout(limits::TRANSFER_STALL, Box::pin(read))));
         }
@@ -436,7 +434,6 @@ impl Transfers {
         let has_space = self.slots.len() + self.pending.len() < limits::TRANSFERS;
         let index = if has_space { self.slots.len() } else { replaceable.map(|(index, _)| index)? };
         let Offer { token, size, name, traits, .. } = offer;
-        let traits = traits.unwrap_or_default();
         let skipped = String::new();
         let state = State::Preparing;
         let cause = String::new();
@@ -540,7 +537,7 @@ impl Transfers {
             }
         };
         let name = name::safe(&name);
-        let traits = Some(details.traits);
+        let traits = details.traits;
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.resolve_and_address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;

@@ -1,5 +1,5 @@
-//! The protocol `/warren/file`, which transfers files and folders. This describes version 2.0.0 first, and
-//! then how the other versions differ. Numbers are big-endian.
+//! The protocol `/warren/file`, which transfers files and folders. Files and bundles use version 2.0.0, and
+//! folders 3.0.0. Numbers are big-endian.
 //!
 //! ```text
 //! sender    offer   kind (1: 0 offers, 1 withdraws)  token (8)  size (8)  length of the name (1)  name (UTF-8)
@@ -16,15 +16,12 @@
 //! The verdict `Partial` has a length in place of the offset. That many bytes of text follow, which name the
 //! folder's exceptions: the entries that were left out or renamed.
 //!
-//! Folders prefer `/warren/file/3.0.0`, in which each piece has a preface. Its [marks](Mark) name the files
+//! In version 3.0.0, each piece of a folder also has a preface. Its [marks](Mark) name the files
 //! that have changed or vanished since the offer. A blank piece has only zeros, and its data is not sent.
-//! Offsets and pieces are the same as in 2.0.0, so a transfer can resume in either version.
 //!
 //! ```text
 //! preface   blank (1: 0 or 1)  number of marks (2)  and for each mark: index in the piece (4)  reason (1)
 //! ```
-//!
-//! In `/warren/file/1.0.0`, an offer ends with the name, and an offset is always between two pieces.
 
 use std::io;
 
@@ -50,7 +47,6 @@ pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
 /// The major version of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
-    One,
     Two,
     Three,
 }
@@ -63,8 +59,7 @@ pub(crate) struct Offer {
     pub(super) size: u64,
     /// The file's name, sanitised by [`name::safe`].
     pub(super) name: String,
-    /// The type and the modification time, or `None` in version 1.
-    pub(super) traits: Option<FileMetadata>,
+    pub(super) traits: FileMetadata,
 }
 
 /// The receiver's verdict on an offer. It has no error text, so that the sender learns no path outside its
@@ -105,10 +100,10 @@ pub(super) struct Preface {
 }
 
 impl Version {
-    pub(super) const ALL: [Self; 3] = [Self::One, Self::Two, Self::Three];
+    pub(super) const ALL: [Self; 2] = [Self::Two, Self::Three];
 
     pub(super) fn protocol(self) -> StreamProtocol {
-        StreamProtocol::new(["/warren/file/1.0.0", "/warren/file/2.0.0", "/warren/file/3.0.0"][self as usize])
+        StreamProtocol::new(["/warren/file/2.0.0", "/warren/file/3.0.0"][self as usize])
     }
 }
 
@@ -116,34 +111,28 @@ impl Offer {
     pub(super) fn encode(&self) -> Vec<u8> {
         let kind = [self.is_withdrawn.into()];
         let length = [self.name.len() as u8];
-        let traits = self.traits.map(FileMetadata::encode);
-        let traits = traits.as_ref().map_or(&[][..], |traits| traits);
         [
             &kind[..],
             &self.token.to_be_bytes(),
             &self.size.to_be_bytes(),
             &length,
             self.name.as_bytes(),
-            traits,
+            &self.traits.encode(),
         ]
         .concat()
     }
 
-    pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin), version: Version) -> io::Result<Self> {
+    pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         // The kind (1 byte), the token (8), the size (8), and the length of the name (1).
         let mut head = [0; 18];
         stream.read_exact(&mut head).await?;
         let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
-        // From version 2 on, the name is followed by the type (1 byte) and the modification time (8).
-        let traits_bytes = if version == Version::One { 0 } else { 9 };
-        let mut rest = vec![0; usize::from(length) + traits_bytes];
+        // The name is followed by the type (1 byte) and the modification time (8).
+        let mut rest = vec![0; usize::from(length) + 9];
         stream.read_exact(&mut rest).await?;
-        let (name, traits) = rest.split_at(length.into());
-        let traits = traits
-            .first_chunk()
-            .map(|traits| FileMetadata::decode(*traits).ok_or(io::ErrorKind::InvalidData));
+        let (name, traits) = rest.split_last_chunk().ok_or(io::ErrorKind::InvalidData)?;
+        let traits = FileMetadata::decode(*traits).ok_or(io::ErrorKind::InvalidData)?;
         let name = name::safe(&String::from_utf8_lossy(name));
-        let traits = traits.transpose()?;
         Ok(Offer {
             is_withdrawn: kind == 1,
             token: number(&head[1..9]),

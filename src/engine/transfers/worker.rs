@@ -33,7 +33,6 @@ use crate::{
         files::{
             self,
             archive::changed,
-            exceptions::Exceptions,
             os_text,
             packer::Packer,
             traits::{FileMetadata, Kind},
@@ -226,7 +225,7 @@ impl Worker {
     ) -> Result<(), JobError> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, source_version, .. } = self.record;
         let watch = self.watch();
-        let mut source = Source::open(&mut self.record, version)?;
+        let mut source = Source::open(&mut self.record)?;
         // The receiver has `sent` bytes, which may end within a piece. `offset` is the start of that piece.
         let mut offset = sent / PIECE * PIECE;
         drop(watch);
@@ -242,7 +241,6 @@ impl Worker {
             drop(watch);
             let mut preface = Preface::default();
             if let Source::Folder(packer) = &mut source {
-                check_exceptions(&packer.exceptions, version)?;
                 // The marks point to the files in this piece that have changed or vanished since the offer.
                 preface.marks = std::mem::take(&mut packer.marks);
                 // A blank piece has only zeros, and is sent as its hash alone.
@@ -291,10 +289,6 @@ impl Worker {
         self.inboxes.check_disk(&os_text::decode(self.record.dir()))?;
         let mut part = PartialFile::open(&self.record, buffer)?;
         drop(watch);
-        if version == Version::One {
-            // Version 1 resumes only between pieces, so the begun piece is discarded.
-            part.unverified_bytes = 0;
-        }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
         let _watch = self.watch();
         if let Err(JobError::Interrupted(_)) = result {
@@ -323,7 +317,7 @@ impl Worker {
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
             let preface = match version {
                 Version::Three => Preface::read(stream).map_err(JobError::Interrupted)?,
-                _ => Preface::default(),
+                Version::Two => Preface::default(),
             };
             stream.read_exact(hash).map_err(JobError::Interrupted)?;
             if preface.is_blank {
@@ -397,12 +391,11 @@ enum Source {
 }
 
 impl Source {
-    fn open(record: &mut Record, version: Version) -> io::Result<Self> {
+    fn open(record: &mut Record) -> io::Result<Self> {
         if !needs_packing(record) {
             return files::open(files::locked::check(&record.source())?).map(Source::File);
         }
-        let (packer, exceptions) = listing::open(record)?;
-        check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))
+        Ok(Source::Folder(Box::new(listing::open(record)?)))
     }
 
     /// Reads the next piece. A file's size and time are checked after the read, so that the receiver never
@@ -421,18 +414,6 @@ impl Source {
 /// Whether the node has to pack what it sends. An uploaded folder is an archive already.
 fn needs_packing(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
-}
-
-/// Fails if a folder has exceptions and the protocol version cannot report them. The receiver would keep
-/// zeros in place of a file.
-fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
-    if exceptions.is_empty() || version == Version::Three {
-        return Ok(());
-    }
-    let named = &exceptions.named;
-    Err(io::Error::other(format!(
-        "{named}, and the peer's warren accepts only whole folders; upgrade it, or send the folder again"
-    )))
 }
 
 /// Returns the size and the modification time of a file.

@@ -15,7 +15,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::{StreamExt, channel::mpsc};
@@ -45,6 +45,9 @@ use crate::{
         transport::{Carrier, Carriers, Route},
     },
 };
+
+/// Time without data after which a tunnel frees its buffers.
+const TUNNEL_TRIM: Duration = Duration::from_secs(2);
 
 /// A message from the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
@@ -135,10 +138,9 @@ impl Tunnel {
         // The session ID needs the system's random numbers, because those of `fastrand` follow from the time
         // since boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
-        let mut session = Session::new(is_initiator, random);
-        // Tell the peer how many channels this end takes. Each needs a file descriptor, so that is the number
-        // of spare descriptors, within fixed bounds.
-        session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
+        // Each channel needs a file descriptor.
+        let places = ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES);
+        let session = Session::new(is_initiator, random, places);
         // The number by which the peer's datagrams address this end.
         let (own_tag, _) = session.tags();
         Tunnel {
@@ -190,7 +192,7 @@ impl Tunnel {
             channels_due = self.poll_channels(now, cx);
         }
         // An idle tunnel frees its buffers.
-        let trim_at = self.last_active + limits::TUNNEL_TRIM;
+        let trim_at = self.last_active + TUNNEL_TRIM;
         let trim_due = if now < trim_at { Some(trim_at) } else { None };
         if trim_due.is_none() {
             self.session.trim();
@@ -368,7 +370,7 @@ impl Tunnel {
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 channel.abort(endpoint.timeout_reason(channel, is_queued), log);
-            } else if endpoint.last_active + limits::TUNNEL_TRIM <= now {
+            } else if endpoint.last_active + TUNNEL_TRIM <= now {
                 channel.trim(log);
             }
             if channel.is_closed() {

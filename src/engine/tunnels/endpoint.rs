@@ -38,6 +38,10 @@ use crate::{
     net::transport::{Route, readiness::PolledSocket},
 };
 
+/// Timeout for connecting to a device in a subnet. It is shorter than [`limits::TUNNEL_OPEN`], so that the
+/// caller learns that the device is silent, and not the router.
+const DEVICE_CONNECT: Duration = Duration::from_secs(10);
+
 /// The in-process queue on which a frontend receives the answer to its command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
@@ -191,7 +195,7 @@ impl TunnelEnd {
             self.last_active = now;
         }
         let timeout = if !channel.is_accepted && self.is_for_device {
-            limits::DEVICE_CONNECT
+            DEVICE_CONNECT
         } else if !channel.is_accepted {
             self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience)
         } else if self.is_udp() {

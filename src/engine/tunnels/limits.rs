@@ -1,14 +1,14 @@
 //! Limits of tunnels between two peers, and of their channels.
 //!
-//! A channel's *window* limits the bytes that may be on their way or unread, and its *credit* is the part of
+//! A channel's window limits the bytes that may be on their way or unread, and its *credit* is the part of
 //! the window that the sender may still use.
 
 use std::time::Duration;
 
 use crate::net::connections::limits::CONNECTIONS_LOW;
 
-/// Timeout for opening a channel while its peer is being searched for in BitTorrent's mainline DHT. A node
-/// that waits to be found there is found within a minute.
+/// Timeout for opening a channel while its peer is being searched for in the mainline DHT. A node that waits
+/// to be found there is found within a minute.
 pub(crate) const TUNNEL_SEEK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of tunnels that this node initiates, and of those that peers initiate. Each keeps a
@@ -19,8 +19,8 @@ pub(crate) const TUNNELS: usize = FLEET_NODES + 8;
 /// fleet. The other tunnels are left for ports and requests.
 pub(crate) const FLEET_NODES: usize = CONNECTIONS_LOW;
 
-/// Maximum number of channels in a tunnel to a node that announces no limit of its own. It is also the
-/// maximum number of new channels that wait for the program that serves them.
+/// Number of channels that every node accepts in a tunnel. It is also the maximum number of new channels that
+/// wait for the program that serves them.
 pub(crate) const TUNNEL_CHANNELS: usize = 128;
 
 /// Maximum number of bytes that all tunnels hold: unacknowledged and unread data, and credit that peers have
@@ -41,9 +41,6 @@ pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 /// acknowledges reaches it.
 pub(crate) const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
 
-/// Time without data after which a tunnel frees its buffers.
-pub(crate) const TUNNEL_TRIM: Duration = Duration::from_secs(2);
-
 /// Time without a stream or without a channel after which a tunnel is closed. It is also the time without
 /// data after which a half-closed channel is closed. A router restarts in less time, and Prometheus scrapes
 /// more often, so neither loses its tunnel.
@@ -52,21 +49,7 @@ pub(crate) const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
 /// Timeout for opening a channel. It allows for two dials that time out.
 pub(crate) const TUNNEL_OPEN: Duration = Duration::from_secs(20);
 
-/// Timeout for connecting to a device in a subnet. It is shorter than [`TUNNEL_OPEN`], so that the caller learns
-/// that the device is silent, and not the router.
-pub(crate) const DEVICE_CONNECT: Duration = Duration::from_secs(10);
-
 /// Minimum interval between two streams of a tunnel on the same connection.
 pub(crate) const TUNNEL_REOPEN: Duration = Duration::from_millis(250);
-
-/// Maximum number of streams on which peers without a permission are sent a refusal at the same time. Further
-/// streams are reset.
-pub(crate) const TUNNEL_REFUSALS: usize = 8;
-
-/// Maximum delay until a peer that has lost a permission loses its channels.
-pub(crate) const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
-
-/// Idle timeout of a flow of datagrams, from RFC 4787, REQ-5.
-pub(crate) const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
 
 const _: () = assert!(2 * TUNNEL_CHANNELS * TUNNEL_WINDOW < TUNNEL_BYTES);

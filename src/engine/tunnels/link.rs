@@ -132,7 +132,7 @@ impl Link {
             && let Some(express_opening) = &mut self.express_opening
             && let Poll::Ready(opened) = express_opening.as_mut().poll(cx)
         {
-            // This fails if the peer is too old to have the protocol.
+            // The tunnel also works without this stream.
             self.express = opened.ok().map(|stream| (stream, Vec::new()));
             self.express_opening = None;
             cx.waker().wake_by_ref();

@@ -52,7 +52,13 @@ impl Permissions {
     pub(super) fn replace(&mut self, all: Vec<Permission>) -> bool {
         let is_kept = |old: &Permission| all.iter().any(|new| new.service == old.service);
         let has_lost_any = !self.all.iter().all(is_kept);
-        self.subnets = all.iter().filter_map(|permission| permission.service.as_subnet()).collect();
+        self.subnets = all
+            .iter()
+            .filter_map(|permission| match permission.service {
+                Service::Subnet(subnet) => Some(subnet),
+                _ => None,
+            })
+            .collect();
         self.all = all;
         has_lost_any
     }
@@ -123,9 +129,11 @@ impl Permissions {
         };
         if let Some(Permission { service, calls, includes_ipv6 }) = self.exact(&channel.service) {
             check_room(channel.admission == Admission::Extra)?;
-            // The frontend learns from the channel's own name whether the call is pooled.
+            // A pooled call has the permission of the plain name, but the frontend must learn that it is pooled.
             let service = match service {
-                Service::Named(_) if features::EXEC.is_built => &Service::Named(channel.service.clone()),
+                Service::Named(name) if features::EXEC.is_built && *name != channel.service => {
+                    &Service::Any(name.clone())
+                }
                 _ => service,
             };
             return TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now);
@@ -136,11 +144,11 @@ impl Permissions {
             Some(LanService::Wake(mac)) => {
                 check_room(is_extra)?;
                 lan::wake(mac, &self.subnets)?;
-                answer(&LanService::Wake(mac), "", now)
+                answer(LanService::Wake(mac), "", now)
             }
             Some(LanService::Networks) => {
                 check_room(is_extra)?;
-                answer(&LanService::Networks, &self.networks(), now)
+                answer(LanService::Networks, &self.networks(), now)
             }
             _ => {
                 let port = self.device(channel.service.parse().map_err(|_| Reason::Denied)?)?;
@@ -199,10 +207,10 @@ impl Permissions {
 }
 
 /// Returns an end that sends a text, and then finishes.
-fn answer(service: &LanService, text: &str, now: Instant) -> Result<TunnelEnd, Reason> {
+fn answer(service: LanService, text: &str, now: Instant) -> Result<TunnelEnd, Reason> {
     // The longest text lists `GRANTS` networks, which is far less than a socket's buffer holds.
     let pair = Socket::pair(Domain::UNIX, Type::STREAM.nonblocking(), None);
     let (ours, mut theirs) = pair.map_err(|_| Reason::Busy)?;
     theirs.write_all(text.as_bytes()).map_err(|_| Reason::Busy)?;
-    TunnelEnd::new(Arc::new(ours), Service::lan(service), None, now).map_err(|_| Reason::Busy)
+    TunnelEnd::new(Arc::new(ours), Service::Lan(service), None, now).map_err(|_| Reason::Busy)
 }

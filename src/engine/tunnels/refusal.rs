@@ -9,22 +9,24 @@ use crate::engine::{
 
 /// Returns the refusal that explains why a channel was not opened, and what the user can do.
 pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
-    let lan_service = service.as_lan();
     let why = match (reason, service) {
-        (Reason::Denied, _) if lan_service.is_some() => &format!(
-            "not allowed; on that machine, which needs warren 0.6, type 'warren allow {local} NETWORK' with {}",
+        (Reason::Denied, Service::Lan(lan_service)) => &format!(
+            "not allowed; on that machine, type 'warren allow {local} NETWORK' with {}",
             match lan_service {
-                Some(LanService::Host(..)) => "the address or the network of that device",
+                LanService::Host(..) => "the address or the network of that device",
                 _ => "its whole network, as 192.168.1.0/24",
             }
         ),
-        (Reason::Denied, Service::Named(name)) => &format!(
+        (Reason::Denied, Service::Named(name) | Service::Any(name)) => &format!(
             "not allowed or not served; that machine needs 'warren serve {name} --from {local} -- COMMAND'"
         ),
         (Reason::Denied, Service::Port(port)) => &format!(
             "not allowed; on that machine, type 'warren allow {local} {}', or configure allow-forward",
             port_word(port)
         ),
+        (Reason::Denied, Service::Exec) => {
+            &format!("not allowed; on that machine, type 'warren allow {local} exec'")
+        }
         (Reason::Denied, _) => &format!(
             "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
         ),
@@ -44,13 +46,13 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
             "no answer; check that it runs and still has this contact; reaching it takes a common room or relay, \
             or for contacts --mainline at both ends"
         }
-        (Reason::Unsupported, _) => "its warren is too old, or was built without this",
+        (Reason::Unsupported, _) => "its warren is too old, or was built without this; upgrade it",
         (Reason::Lost, _) => "the connection was lost",
     };
-    let what = match lan_service {
-        Some(LanService::Host(name, port)) => format!("'{name}:{port}'"),
-        Some(LanService::Wake(_)) => "waking a device".into(),
-        Some(LanService::Networks) => "the list of networks".into(),
+    let what = match service {
+        Service::Lan(LanService::Host(name, port)) => format!("'{name}:{port}'"),
+        Service::Lan(LanService::Wake(_)) => "waking a device".into(),
+        Service::Lan(LanService::Networks) => "the list of networks".into(),
         _ => format!("'{service}'"),
     };
     Refusal::Tunnel(format!("{what} at {peer}: {why}"))

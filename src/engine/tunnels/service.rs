@@ -13,7 +13,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::Poll,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
@@ -49,6 +49,13 @@ use crate::{
         transport::{Carriers, Side},
     },
 };
+
+/// Maximum number of streams on which peers without a permission are sent a refusal at the same time. Further
+/// streams are reset.
+const TUNNEL_REFUSALS: usize = 8;
+
+/// Maximum delay until a peer that has lost a permission loses its channels.
+const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
 
 /// All tunnels of a node.
 pub(crate) struct Tunnels {
@@ -125,7 +132,7 @@ impl Tunnels {
             suspended: None,
             has_exec_grant: false,
             streams: streams.clone(),
-            protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
+            protocol: Protocol::new(streams, PROTOCOL, TUNNEL_REFUSALS, true),
             express: Protocol::new(streams, EXPRESS, 1, true),
             tunnels: Vec::new(),
             served: Vec::new(),
@@ -301,7 +308,7 @@ impl Tunnels {
         if self.next_review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
         } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
-            self.next_review.get_or_insert(now + limits::TUNNEL_REVIEW);
+            self.next_review.get_or_insert(now + TUNNEL_REVIEW);
         }
     }
 

@@ -21,8 +21,8 @@
 //!         7 ack        the sender has `value` bytes
 //!         8 end        of the tunnel
 //!         9 release    the sender is idle, and gives up `value` bytes of credit
-//!         16 places    the first frame: the sender takes `value` channels, and datagrams outside the stream
-//!         17 extra     as open, but credit begins at 2,048; only to an end that has sent its places
+//!         16 places    the sender accepts `value` channels; a tunnel that begins with another frame is ended
+//!         17 extra     as open, but credit begins at 2,048
 //! ```
 //! Frames of other kinds are ignored, and have no payload.
 
@@ -150,19 +150,22 @@ pub(super) struct Channel {
 }
 
 impl<E> Session<E> {
-    pub(super) fn new(is_initiator: bool, random: u64) -> Self {
-        Session {
+    /// Creates an end that accepts `places` channels at once.
+    pub(super) fn new(is_initiator: bool, random: u64, places: usize) -> Self {
+        let mut session = Session {
             is_initiator,
             id: random.max(1).to_be_bytes(),
             peer_session: None,
             log: SendLog { max_window: limits::TUNNEL_WINDOW, ..SendLog::default() },
             channels: Vec::new(),
-            places: PlaceCounts::default(),
+            places: PlaceCounts::new(places),
             latest_channel_id: 0,
             received: 0,
             partial_frame: Vec::new(),
             data_frame: DataFrame::default(),
-        }
+        };
+        session.announce();
+        session
     }
 
     /// Returns the hello for a new stream. Nothing from the old stream may be received after this.
@@ -197,7 +200,7 @@ impl<E> Session<E> {
         self.received = 0;
         self.data_frame = DataFrame::default();
         self.partial_frame.clear();
-        self.announce_again();
+        self.announce();
         for (channel, _) in &mut self.channels {
             if self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
                 channel.wait(Admission::Waiting);
@@ -258,8 +261,9 @@ impl<E> Session<E> {
         let is_full = self.is_full();
         let is_extra = header[0] == OPEN_EXTRA;
         let kind = if is_extra { OPEN } else { header[0] };
-        self.places.is_known = true;
         match (kind, find(&mut self.channels, id)) {
+            (PLACES, _) => self.places.theirs = Some(length),
+            _ if self.places.theirs.is_none() => return Err(Reason::Unsupported),
             (DATA, _) => self.data_frame = DataFrame { channel: id, missing_bytes: length },
             // Only the initiator may open a channel, with an unused ID and a name of a valid length.
             (OPEN, known) if self.is_initiator || known.is_some() || length > SERVICE_NAME_BYTES => {
@@ -271,10 +275,9 @@ impl<E> Session<E> {
             (OPEN, _) => {
                 let mut channel =
                     Channel { id, service: String::from_utf8_lossy(name).into(), ..Channel::default() };
-                channel.take_place(is_extra, is_extra);
+                channel.take_place(is_extra);
                 self.channels.push((channel, None));
             }
-            (PLACES, _) => self.places.theirs = Some(length),
             (ACCEPT, Some(channel)) => channel.is_accepted |= self.is_initiator,
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
             (RELEASE, Some(channel)) => {

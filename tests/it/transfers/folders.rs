@@ -162,7 +162,7 @@ pub(super) fn entry(path: &str, contents: &[u8]) -> Vec<u8> {
     [&[0; 9][..], &size.to_be_bytes(), &length.to_be_bytes(), path.as_bytes(), contents].concat()
 }
 
-/// Offers the folder `d` as 0.3 does. Expects the first offset, and sends the archive up to the second.
+/// Offers the folder `d`, without prefaces. Expects the first offset, and sends the archive up to the second.
 pub(super) fn send_archive(key: &Keypair, bob: &Node, archive: &[u8], mut from: usize, to: usize) -> Client {
     let offer = [&[0; 9][..], &(archive.len() as u64).to_be_bytes(), b"\x01d\x02", &[0; 8]].concat();
     let mut peer = smol::block_on(Silent::dial_as(key, &bob.addr));

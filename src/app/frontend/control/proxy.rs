@@ -148,7 +148,7 @@ async fn send_autoconfig(client: &Socket, router: PeerId, handle: &Handle) -> Re
 }
 
 async fn ask_networks(peer: PeerId, handle: &Handle) -> Result<String, String> {
-    let service = Service::lan(&LanService::Networks);
+    let service = Service::Lan(LanService::Networks);
     let (open, ours) = OpenChannel::with_socket_pair(peer, service).map_err(|e| e.to_string())?;
     let ours = PolledSocket::new(Arc::new(ours)).map_err(|e| e.to_string())?;
     let failure = Arc::new(Failure::default());

@@ -128,7 +128,7 @@ impl UpgradedClient {
     /// Opens a channel to the peer for each connection to the local port, until the client disconnects.
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
-        let is_proxy = service.as_lan() == Some(LanService::Socks);
+        let is_proxy = matches!(service, Service::Lan(LanService::Socks));
         if is_proxy {
             socks::check_address(&listen).map_err(Refusal::Tunnel)?;
         }

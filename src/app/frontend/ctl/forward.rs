@@ -79,14 +79,14 @@ impl<'a> Route<'a> {
     }
 
     fn proxy(local: &str, name: &'a str) -> Result<Self, String> {
-        let ends = ForwardEnds::to_service(local, Service::lan(&LanService::Socks))?;
+        let ends = ForwardEnds::to_service(local, Service::Lan(LanService::Socks))?;
         socks::check_address(&ends.listen)?;
         Ok(Route { name, ends })
     }
 
     /// Returns the line that says that the port listens at `listen`.
     fn describe(&self, listen: &str, peer_id: &str) -> String {
-        if self.ends.service.as_lan() != Some(LanService::Socks) {
+        if self.ends.service != Service::Lan(LanService::Socks) {
             return format!("forwarding {listen} to {} at {peer_id}", self.ends.target());
         }
         format!(

@@ -164,9 +164,7 @@ impl Sender<'_> {
         let earlier = self.failure.take();
         self.wait()?;
         match std::mem::replace(&mut self.failure, earlier) {
-            Some(CtlError::File { why, .. })
-                if why.contains(obstacle::TOO_OLD) || why.contains(obstacle::TOO_LARGE) =>
-            {
+            Some(CtlError::File { why, .. }) if why.contains(obstacle::TOO_LARGE) => {
                 return Ok(false);
             }
             Some(e) => record_failure(&mut self.failure, e),

@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub(crate) fn wake_device(args: Wake, start: Start<'_>) -> Result<(), CtlError> {
-    let service = Service::lan(&LanService::wake(&args.mac).map_err(CtlError::Usage)?);
+    let service = Service::Lan(LanService::wake(&args.mac).map_err(CtlError::Usage)?);
     let router = args.router.parse()?;
     let (mut client, _) = node(args.control, &args.bootstrap, start)?;
     // The router accepts the channel once it has sent the packet.

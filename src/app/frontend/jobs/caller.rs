@@ -92,7 +92,7 @@ pub(super) fn board_query(
     room: Option<&str>,
     tags: &[String],
 ) -> Result<Query, CtlError> {
-    let mut query = Query::new(&Service::exec().to_string(), control, room, tags)?;
+    let mut query = Query::new(&Service::Exec.to_string(), control, room, tags)?;
     query.hold = env::var_os(HOLD_VARIABLE)
         .filter(|token| !token.is_empty())
         .map(|token| token.to_string_lossy().into());

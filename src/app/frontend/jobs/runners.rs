@@ -144,7 +144,7 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
 
 /// Offers the service for jobs. Only permissions from the configuration and the stored list apply to it.
 async fn register(handle: &Handle) -> Result<Dispatcher, Refusal> {
-    Dispatcher::register(handle, Service::exec(), Vec::new(), Vec::new()).await
+    Dispatcher::register(handle, Service::Exec, Vec::new(), Vec::new()).await
 }
 
 /// Returns the path by which this program can start itself.

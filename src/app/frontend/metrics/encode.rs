@@ -6,10 +6,7 @@
 //!
 //! Most metrics are explained by their help texts.
 
-use std::{
-    fmt::{Error, Result},
-    sync::Arc,
-};
+use std::fmt::{Error, Result};
 
 use prometheus_client::{
     collector::Collector,
@@ -24,37 +21,23 @@ use crate::{
         accounts,
         faults::{ActiveFault, Kind},
         features, memory,
-        model::{HistoryExtent, Room},
     },
     engine::{
-        api::{
-            MainlineStatus, RoomSnapshot, Snapshot,
-            monitoring::{MonitoredDevice, Monitoring},
-        },
+        api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot},
         relay_services,
     },
     net::named_hosts::{HostState, NamedHost},
 };
 
 /// Encodes all metrics as text.
-///
-/// For each room, `lost` has the number of messages that are missing and could not be fetched, and
-/// `history_extents` says how much history the node has. `mainline` is the state of BitTorrent's DHT, if the
-/// node uses it.
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
-    lost: Vec<(Room, u64)>,
-    history_extents: Vec<(Room, HistoryExtent)>,
-    monitoring: Arc<Monitoring>,
-    mainline: Option<Box<MainlineStatus>>,
     faults: Vec<ActiveFault>,
     usage: Usage,
 ) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
-    warren.register_collector(Box::new(MetricSource(NodeCounters { snapshot: *snapshot, lost, mainline })));
-    warren.register_collector(Box::new(MetricSource(history_extents)));
-    warren.register_collector(Box::new(MetricSource(monitoring)));
+    warren.register_collector(Box::new(MetricSource(snapshot)));
     warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
@@ -73,13 +56,6 @@ impl<T> std::fmt::Debug for MetricSource<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> Result {
         f.write_str("MetricSource")
     }
-}
-
-/// The values behind most metrics. [`encode`] describes the fields.
-struct NodeCounters {
-    snapshot: Snapshot,
-    lost: Vec<(Room, u64)>,
-    mainline: Option<Box<MainlineStatus>>,
 }
 
 /// Writes metrics, one after the other.
@@ -159,61 +135,45 @@ fn write_counter(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-impl Collector for MetricSource<Vec<(Room, HistoryExtent)>> {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let samples = self.0.iter().map(|(room, extent)| ([room.as_str()], extent.queued));
-        Encoder(encoder).gauges("queued_messages", "Messages that no other member has yet", ["room"], samples)
-    }
+fn relay(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
+    encoder.gauge(
+        "relay_registrations",
+        "Registrations at this rendezvous point",
+        snapshot.registrations as u64,
+    )?;
+    let refusals = relay_services::REQUESTS
+        .iter()
+        .zip(snapshot.refusals)
+        .map(|(request, count)| ([*request], count.into()));
+    encoder.counters("relay_refusals", "Requests that were past a limit of this relay", ["request"], refusals)
 }
 
-impl Collector for MetricSource<Arc<Monitoring>> {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let mut encoder = Encoder(encoder);
-        let Monitoring { devices, waiting, registrations, refusals } = &*self.0;
-        encoder.gauge(
-            "relay_registrations",
-            "Registrations at this rendezvous point",
-            *registrations as u64,
-        )?;
-        let refusals = relay_services::REQUESTS
-            .iter()
-            .zip(refusals)
-            .map(|(request, count)| ([*request], (*count).into()));
-        encoder.counters(
-            "relay_refusals",
-            "Requests that were past a limit of this relay",
-            ["request"],
-            refusals,
-        )?;
-        let versions = devices.iter().filter_map(|device| {
-            Some(([device.room.as_str(), &device.name, &device.peer, device.version.as_ref()?], 1))
+fn devices(encoder: &mut Encoder<'_>, Snapshot { devices, waiting_leaves, .. }: &Snapshot) -> Result {
+    let versions = devices.iter().filter_map(|device| {
+        Some(([device.room.as_str(), &device.name, &device.peer, device.version.as_ref()?], 1))
+    });
+    encoder.gauges(
+        "device_version",
+        "The warren of each device",
+        ["room", "device", "peer", "version"],
+        versions,
+    )?;
+    let mut device_gauges = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
+        let samples = devices.iter().filter_map(|device| {
+            Some(([device.room.as_str(), &device.name, &device.peer], value(device)?.min(u32::MAX.into())))
         });
-        encoder.gauges(
-            "device_version",
-            "The warren of each device",
-            ["room", "device", "peer", "version"],
-            versions,
-        )?;
-        let mut device_gauges = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
-            let samples = devices.iter().filter_map(|device| {
-                Some((
-                    [device.room.as_str(), &device.name, &device.peer],
-                    value(device)?.min(u32::MAX.into()),
-                ))
-            });
-            encoder.gauges(name, help, ["room", "device", "peer"], samples)
-        };
-        device_gauges("device_last_contact_seconds", "When a device was last online", |device| {
-            Some(device.last_seen.into())
-        })?;
-        device_gauges("device_backlog_messages", "Messages that waited at a device then", |device| {
-            device.backlog
-        })?;
-        device_gauges("device_awaits_commands", "Whether messages wait for a leaf", |device| {
-            device.awaits_commands.map(u64::from)
-        })?;
-        encoder.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
-    }
+        encoder.gauges(name, help, ["room", "device", "peer"], samples)
+    };
+    device_gauges("device_last_contact_seconds", "When a device was last online", |device| {
+        Some(device.last_seen.into())
+    })?;
+    device_gauges("device_backlog_messages", "Messages that waited at a device then", |device| {
+        device.backlog
+    })?;
+    device_gauges("device_awaits_commands", "Whether messages wait for a leaf", |device| {
+        device.awaits_commands.map(u64::from)
+    })?;
+    encoder.gauge("leaves_waiting", "Boards that wait for approval", *waiting_leaves as u64)
 }
 
 /// Reports only the number of faults of each kind. A fault's subject, which says what is affected, would show
@@ -226,14 +186,14 @@ impl Collector for MetricSource<Vec<ActiveFault>> {
     }
 }
 
-impl Collector for MetricSource<NodeCounters> {
+impl Collector for MetricSource<Box<Snapshot>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let mut encoder = Encoder(encoder);
-        let NodeCounters { snapshot, lost, mainline: dht } = &self.0;
+        let snapshot = &self.0;
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;
-        let lost = lost.iter().map(|(room, lines)| ([room.as_str()], *lines));
+        let lost = snapshot.lost.iter().map(|(room, count)| ([room.as_str()], *count));
         encoder.counters("lost_messages", "Messages that did not arrive", ["room"], lost)?;
         if features::MQTT.is_built {
             encoder.counters(
@@ -259,9 +219,13 @@ impl Collector for MetricSource<NodeCounters> {
         nat(&mut encoder, snapshot)?;
         named_hosts(&mut encoder, &snapshot.named)?;
         if features::MAINLINE.is_built {
-            mainline(&mut encoder, dht.as_deref())?;
+            mainline(&mut encoder, snapshot.mainline.as_deref())?;
         }
-        discovery(&mut encoder, snapshot)
+        discovery(&mut encoder, snapshot)?;
+        let queued = snapshot.history_extents.iter().map(|(room, extent)| ([room.as_str()], extent.queued));
+        encoder.gauges("queued_messages", "Messages that no other member has yet", ["room"], queued)?;
+        relay(&mut encoder, snapshot)?;
+        devices(&mut encoder, snapshot)
     }
 }
 

@@ -133,7 +133,18 @@ fn snapshot(rooms: &[&str]) -> Box<Snapshot> {
         nats: Vec::new(),
         named: vec![named],
         stun: Some(Default::default()),
+        lost: Vec::new(),
+        history_extents: Vec::new(),
+        mainline: None,
+        devices: Vec::new(),
+        waiting_leaves: 0,
+        registrations: 0,
+        refusals: Default::default(),
     })
+}
+
+fn page_of(snapshot: Box<Snapshot>, usage: process::Usage) -> String {
+    encode::encode(snapshot, Vec::new(), usage).expect("text")
 }
 
 #[track_caller]
@@ -148,18 +159,8 @@ fn value(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 fn the_mainline_dht_has_metrics_while_it_is_on() {
     use crate::engine::api::MainlineStatus;
 
-    let page = |status| {
-        encode::encode(
-            snapshot(&[]),
-            Vec::new(),
-            Vec::new(),
-            Default::default(),
-            status,
-            Vec::new(),
-            process::Usage::default(),
-        )
-        .expect("text")
-    };
+    let page =
+        |mainline| page_of(Box::new(Snapshot { mainline, ..*snapshot(&[]) }), process::Usage::default());
     assert!(!page(None).contains("warren_mainline"));
     let status = MainlineStatus { nodes: 2, queries: 4, answers: 3, bytes: 5, ..MainlineStatus::default() };
     let samples = parse(&page(Some(Box::new(status))));
@@ -173,20 +174,10 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
 #[test]
 fn counters_are_encoded() {
     let reach = crate::base::model::HistoryExtent { queued: 5, ..Default::default() };
-    let reaches = vec![("den".parse().expect("a room"), reach)];
-    let lost = vec![("den".parse().expect("a name"), 9)];
-    let samples = parse(
-        &encode::encode(
-            snapshot(&["den", "attic"]),
-            lost,
-            reaches,
-            Default::default(),
-            None,
-            Vec::new(),
-            process::Usage::now(),
-        )
-        .expect("text"),
-    );
+    let mut snapshot = snapshot(&["den", "attic"]);
+    snapshot.history_extents = vec![("den".parse().expect("a room"), reach)];
+    snapshot.lost = vec![("den".parse().expect("a name"), 9)];
+    let samples = parse(&page_of(snapshot, process::Usage::now()));
     let value = |name, labels: &[(&str, &str)]| value(&samples, name, labels);
     assert_eq!(value("warren_gossip_received_messages_total", &[("room", "attic")]), (1u64 << 40) as f64);
     assert_eq!(value("warren_gossip_messages_total", &[("room", "den"), ("fate", "invalid")]), 1.0);
@@ -215,18 +206,7 @@ fn counters_are_encoded() {
 fn a_room_can_have_any_name() {
     let names = ["a\"} 1\\n", "\\", "{le=\"+Inf\"}", "# EOF", "π"].map(|name| name.replace(' ', "_"));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let samples = parse(
-        &encode::encode(
-            snapshot(&names),
-            Vec::new(),
-            Vec::new(),
-            Default::default(),
-            None,
-            Vec::new(),
-            process::Usage::default(),
-        )
-        .expect("text"),
-    );
+    let samples = parse(&page_of(snapshot(&names), process::Usage::default()));
     for name in names {
         assert_eq!(value(&samples, "warren_room_members", &[("room", name)]), 3.0);
     }
@@ -234,16 +214,7 @@ fn a_room_can_have_any_name() {
 
 #[test]
 fn a_node_without_rooms_has_the_other_metrics() {
-    let page = encode::encode(
-        snapshot(&[]),
-        Vec::new(),
-        Vec::new(),
-        Default::default(),
-        None,
-        Vec::new(),
-        process::Usage::default(),
-    )
-    .expect("text");
+    let page = page_of(snapshot(&[]), process::Usage::default());
     let samples = parse(&page);
     assert!(samples.keys().all(|(name, _)| name.starts_with("warren_")), "{page}");
     assert!(samples.len() > 20, "{page}");
@@ -254,16 +225,7 @@ fn the_largest_page_is_limited() {
     let long = |n: usize| format!("{n:02}{}", "\"".repeat(limits::ROOM_NAME_BYTES - 2));
     let names: Vec<String> = (0..limits::ROOMS).map(long).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let page = encode::encode(
-        snapshot(&names),
-        Vec::new(),
-        Vec::new(),
-        Default::default(),
-        None,
-        Vec::new(),
-        process::Usage::now(),
-    )
-    .expect("text");
+    let page = page_of(snapshot(&names), process::Usage::now());
     assert_eq!(parse(&page).keys().filter(|(name, _)| name == "warren_mesh_peers").count(), limits::ROOMS);
     // Eleven series per room.
     assert!(

@@ -70,7 +70,7 @@ proptest! {
     #[test]
     fn a_local_name_reaches_the_router_unchanged(name in "[a-z][a-z0-9-]{0,40}(\\.lan)?", port in any::<u16>()) {
         let message = connect_by_name(&name, port);
-        prop_assert_eq!(request(&message), Parsed::Done(Service::Named(format!("/lan/{name}:{port}"))));
+        prop_assert_eq!(request(&message), Parsed::Done(Service::Lan(LanService::Host(name, port))));
     }
 
     #[test]

@@ -38,7 +38,7 @@ fn a_reader_from_now_goes_by_ages_whatever_the_clocks_show() {
 }
 
 #[test]
-fn since_is_exact_under_permission_clocks_and_includes_what_a_slow_one_has_dated() {
+fn since_is_exact_under_right_clocks_and_includes_what_a_slow_one_has_dated() {
     let start_point = StartPoint::new(Start::Since((NOON - HOUR) as u64), present(LOG, 0, 0), &|_| None);
     assert!(start_point.wants(&message(-HOUR, 0)) && !start_point.wants(&message(-HOUR + 5, -6)));
     assert!(start_point.wants(&message(-HOUR / 2, -NOON)) && !start_point.wants(&message(-2 * HOUR, -NOON)));

@@ -1,5 +1,5 @@
-//! Answers the requests of peers: decides which direct messages (direct messages) this node accepts, for
-//! itself or as the mailbox of another peer. [`wire`] lists the kinds of request.
+//! Answers the requests of peers: decides which direct messages this node accepts, for itself or as the
+//! mailbox of another peer. [`wire`] lists the kinds of request.
 //!
 //! A mailbox accepts a direct message only with a token that its owner, the recipient, has signed.
 //!
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// The rate limit for the direct messages of one peer.
-const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_INTERVAL };
+const MESSAGES: Rate = Rate { burst: MAIL_BURST, interval: limits::MAIL_INTERVAL };
 
 /// The rate limit for typing notifications. The burst allows for one that is late, followed by one that is on
 /// time.
@@ -43,6 +43,14 @@ const TYPING: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
 /// The network that is assumed for authors who write through the mailbox, since this node does not see their
 /// addresses.
 const BEHIND_MAILBOX: Origin = Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+
+/// Maximum number of events and acknowledgements that wait for a slow disk before peers have to wait too.
+/// Each holds a text or a stream.
+const MAIL_EFFECTS: usize = 64;
+
+/// Number of direct messages that are accepted from a peer in a burst: all that its outbox can hold for this
+/// node.
+const MAIL_BURST: u32 = (limits::MAIL_SHARE_BYTES / limits::MAIL_LEAST_BYTES) as u32;
 
 impl Mail {
     /// Starts a task that reads the request from an inbound stream.
@@ -57,8 +65,7 @@ impl Mail {
         self.serve(caller, Box::pin(read));
     }
 
-    /// Answers a request. An accepted direct message is acknowledged only after the journal, the state file
-    /// of the direct messages, has been written.
+    /// Answers a request. An accepted direct message is acknowledged only after the journal has been written.
     pub(super) fn on_request(
         &mut self,
         caller: Caller,
@@ -102,7 +109,7 @@ impl Mail {
         now: Instant,
     ) -> Verdict {
         // `effects` are the actions, such as acknowledgements, that wait until the journal is written.
-        if self.effects.len() >= limits::MAIL_EFFECTS {
+        if self.effects.len() >= MAIL_EFFECTS {
             return Verdict::Full;
         }
         if request.owner.is_empty() {
@@ -139,7 +146,7 @@ impl Mail {
             }
             return Verdict::Taken;
         }
-        if !admit(&mut self.rates.messages, &LETTERS, peer, now) {
+        if !admit(&mut self.rates.messages, &MESSAGES, peer, now) {
             return Verdict::Full;
         }
         match wire::verify(&data, &self.store.local) {
@@ -176,7 +183,7 @@ impl Mail {
             // The payer is the peer whose rate limit the direct message counts against.
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
-            if !admit(&mut self.rates.messages, &LETTERS, payer, now) {
+            if !admit(&mut self.rates.messages, &MESSAGES, payer, now) {
                 return Verdict::Full;
             }
             return self.receive(envelope, data, origin, directory);
@@ -197,7 +204,7 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        if !admit(&mut self.rates.messages, &LETTERS, caller.peer, now) {
+        if !admit(&mut self.rates.messages, &MESSAGES, caller.peer, now) {
             return Verdict::Full;
         }
         if !wire::is_valid_token(&request.token, &owner, &self.store.local) {

@@ -1,4 +1,4 @@
-//! Offers waiting direct messages (direct messages) to their next hops: the recipient, or its mailbox.
+//! Offers waiting direct messages to their next hops: the recipient, or its mailbox.
 //!
 //! `update_routes` keeps a [`MailRoute`] for each hop that has direct messages waiting, `dispatch` dials the
 //! hops and sends the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its

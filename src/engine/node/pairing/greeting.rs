@@ -1,7 +1,7 @@
 //! The greeting that each end of a pairing sends once the other end has proved that it knows the code.
 //!
-//! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a
-//! private room. The last two may be empty.
+//! A greeting has four lines: the sender's name, the permissions that it grants, an invitation to a private
+//! room, and [`RECEIPT`]. The second and third may be empty.
 
 use libp2p::PeerId;
 
@@ -13,11 +13,15 @@ use crate::{
     },
 };
 
+/// The word by which a sender announces that it acknowledges the host's verdict.
+const RECEIPT: &str = "receipt";
+
 /// A received greeting. The other end has chosen its contents, so each part is checked when it is used.
 pub(super) struct Greeting<'a> {
     name: &'a str,
     permissions: &'a str,
     invitation: &'a str,
+    pub(super) has_receipts: bool,
 }
 
 impl<'a> Greeting<'a> {
@@ -31,14 +35,14 @@ impl<'a> Greeting<'a> {
         if let Some(invitation) = invitation {
             text += &invitation.to_string();
         }
-        text
+        text + "\n" + RECEIPT
     }
 
     /// Splits a received greeting. Missing lines count as empty, and further lines are ignored.
     pub(super) fn parse(text: &'a str) -> Self {
         let mut lines = text.split('\n');
         let mut next = || lines.next().unwrap_or_default();
-        Greeting { name: next(), permissions: next(), invitation: next() }
+        Greeting { name: next(), permissions: next(), invitation: next(), has_receipts: next() == RECEIPT }
     }
 
     /// Returns a name for the sender as a contact. `roster_name` is the name, such as `ada/phone`, that the
@@ -83,8 +87,9 @@ mod tests {
     #[test]
     fn a_greeting_carries_the_name_and_the_permissions() {
         let text = Greeting::compose("pi", &[Permission::Files, Permission::Operator], None);
-        assert_eq!(text, "pi\nfiles operator \n");
+        assert_eq!(text, "pi\nfiles operator \n\nreceipt");
         let greeting = Greeting::parse(&text);
+        assert!(greeting.has_receipts && !Greeting::parse("pi\nfiles operator \n").has_receipts);
         assert_eq!(greeting.nick(&peer(1), None), nick("pi"));
         assert!(greeting.permissions().eq([Permission::Files, Permission::Operator]));
     }

@@ -22,6 +22,10 @@ use crate::{
     net::transport::{Chain, ServerConfig},
 };
 
+/// Maximum number of PBKDF2 iterations for a password, since the node does nothing else while it checks one.
+/// `mosquitto_passwd` 2.0 uses 101.
+const MQTT_ITERATIONS: u32 = 20_000;
+
 /// The parsed content of the files.
 #[derive(Default)]
 pub(crate) struct MqttAccess {
@@ -204,7 +208,7 @@ fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), St
             format!(
                 "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
                  '{name}' again: mosquitto_passwd -H sha512-pbkdf2 '{path}' '{name}'",
-                limits::MQTT_ITERATIONS
+                MQTT_ITERATIONS
             )
         })?);
     }
@@ -218,7 +222,7 @@ fn parse_user(name: &str, hash: &str) -> Option<MqttUser> {
         None => {
             let (count, rest) = hash.strip_prefix("$7$")?.split_once('$')?;
             let count: u32 = count.parse().ok()?;
-            if count > limits::MQTT_ITERATIONS {
+            if count > MQTT_ITERATIONS {
                 return None;
             }
             (NonZeroU32::new(count)?, rest)

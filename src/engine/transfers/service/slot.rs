@@ -14,13 +14,13 @@ use std::{
 
 use async_channel::Sender;
 use futures::AsyncWriteExt;
-use libp2p::Stream;
+use libp2p::{Stream, StreamProtocol};
 
 use super::ReplySender;
 use crate::{
     base::{backoff::Backoff, delay::Delay, files::traits::Kind, timeout::timeout},
     engine::{
-        api::{FileCommand, Pace, Transfer, TransferState as State, obstacle, route::Route},
+        api::{FileCommand, Pace, Transfer, TransferState as State, route::Route},
         transfers::{
             limits,
             rate::RateMeter,
@@ -33,12 +33,24 @@ use crate::{
 };
 
 /// The pauses between the offers of one file.
-const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
+const RETRY: Backoff = Backoff { first: TRANSFER_RETRY_FIRST, most: TRANSFER_RETRY_MOST };
 
-/// The error kind by which `open_and_offer` reports that an offer needs version 2 of the protocol, while the
-/// peer has only version 1. The kind is only a marker. `Unsupported` is taken: it means that the peer offers
-/// no version at all.
+/// A protocol that this node never speaks. A peer that has it, but lacks the version that an offer needs,
+/// accepts files and is too old.
+const OBSOLETE_PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
+
+/// The error kind by which `open_and_offer` reports such a peer. The kind is only a marker. `Unsupported` is
+/// taken: it means that the peer accepts no files.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
+
+/// How long a transfer waits for its peer, or for acceptance, before it fails. A restart resets this time.
+const TRANSFER_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The pause before an interrupted transfer is offered again. It doubles while no piece gets through.
+const TRANSFER_RETRY_FIRST: Duration = Duration::from_millis(100);
+
+/// The longest pause before an interrupted transfer is offered again.
+const TRANSFER_RETRY_MOST: Duration = Duration::from_secs(60);
 
 /// One transfer in the node's list.
 pub(super) struct Slot {
@@ -261,7 +273,7 @@ impl Slot {
                     let reply = Reply::read(&mut stream).await?;
                     Ok(StreamProgress::ReplyRead(stream, version, reply))
                 };
-                self.wait = Some(with_timeout(limits::TRANSFER_PATIENCE, Box::pin(read)));
+                self.wait = Some(with_timeout(TRANSFER_PATIENCE, Box::pin(read)));
             }
             Some(Ok(StreamProgress::ReplyRead(stream, version, reply))) => {
                 self.on_reply(stream, version, &reply)
@@ -270,8 +282,14 @@ impl Slot {
                 self.on_verdict(OfferStatus::NotAllowed, "")
             }
             Some(Err(e)) if e.kind() == TOO_OLD => {
-                self.lease = None;
-                self.end(State::Failed, obstacle::TOO_OLD);
+                let cause = format!("the warren of {} is too old; upgrade it", self.record.transfer.peer);
+                if self.record.has_begun {
+                    // What has arrived is kept, and the rest follows after the upgrade.
+                    self.record.set_state(State::Waiting, &cause);
+                } else {
+                    self.lease = None;
+                    self.end(State::Failed, &cause);
+                }
             }
             // The stream has broken. `advance` then starts the next offer.
             Some(_) => self.record.transfer.state = State::Waiting,
@@ -344,7 +362,7 @@ impl Slot {
             self.wait = Some(match lease {
                 Some(lease) if !is_inbound => self.offer(lease),
                 // Wait for the sender, or for acceptance.
-                Some(_) => with_timeout(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
+                Some(_) => with_timeout(TRANSFER_PATIENCE, Box::pin(std::future::pending())),
                 // Wait for the next bytes of an upload.
                 None => with_timeout(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
             });
@@ -373,7 +391,7 @@ impl Slot {
             let (stream, version) = open_and_offer(&lease, &offer, pause).await?;
             Ok(StreamProgress::OfferWritten(stream, version))
         };
-        with_timeout(limits::TRANSFER_PATIENCE, Box::pin(write))
+        with_timeout(TRANSFER_PATIENCE, Box::pin(write))
     }
 
     /// Withdraws the offer, and retries until the receiver has read the withdrawal or the time is up.
@@ -405,33 +423,25 @@ impl Slot {
             token: *token,
             size: *size,
             name: name.clone(),
-            traits: Some(*traits),
+            traits: *traits,
         }
     }
 }
 
-/// After a pause, opens a stream with the best version of the protocol that the peer has, and writes an
-/// offer.
+/// After a pause, opens a stream and writes an offer.
 async fn open_and_offer(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
     Delay::new(pause).await;
-    let kind = offer.traits.unwrap_or_default().kind;
-    let mut version = if kind == Kind::Folder { Version::Three } else { Version::Two };
-    // Fall back to the next lower version for as long as the peer lacks the protocol.
-    let mut stream = loop {
-        version = match (lease.open(version.protocol()).await, version) {
-            (Err(e), Version::Three) if e.kind() == io::ErrorKind::Unsupported => Version::Two,
-            (Err(e), Version::Two) if e.kind() == io::ErrorKind::Unsupported => Version::One,
-            (stream, _) => break stream?,
-        };
-    };
-    let offer = match version {
-        Version::One if kind.is_archive() => return Err(TOO_OLD.into()),
-        Version::One => Offer { traits: None, name: offer.name.clone(), ..*offer }.encode(),
-        _ => offer.encode(),
+    let version = if offer.traits.kind == Kind::Folder { Version::Three } else { Version::Two };
+    let mut stream = match lease.open(version.protocol()).await {
+        Err(e) if e.kind() == io::ErrorKind::Unsupported => {
+            lease.open(OBSOLETE_PROTOCOL).await?;
+            return Err(TOO_OLD.into());
+        }
+        stream => stream?,
     };
     // Errors are ignored, because a receiver that refuses does not read the offer. Its reply says so, and any
     // other error shows when the reply is read.
-    let _ = stream.write_all(&offer).await;
+    let _ = stream.write_all(&offer.encode()).await;
     let _ = stream.flush().await;
     Ok((stream, version))
 }

@@ -20,10 +20,7 @@ use crate::engine::{
     api::Reason,
     limits::PORT_SENDERS,
     settings::Service,
-    tunnels::{
-        limits,
-        session::{Admission, Channel, SendLog},
-    },
+    tunnels::session::{Admission, Channel, SendLog},
 };
 
 /// How long datagrams may wait to be sent before they are dropped. Some waiting is needed, because a
@@ -43,6 +40,9 @@ const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
 /// Number of QUIC datagrams that a flow may still send while its connection is full, so that a flood does not
 /// starve other flows.
 const DATAGRAMS_WHILE_FULL: u8 = 4;
+
+/// Idle timeout of a flow of datagrams, from RFC 4787, REQ-5.
+const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
 
 /// The state of a channel that carries datagrams.
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl TunnelEnd {
         }
         match &self.service {
             Service::Port(port) if port.addr.port() == 53 => DNS_FLOW_IDLE,
-            _ => limits::UDP_FLOW_IDLE,
+            _ => UDP_FLOW_IDLE,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ACK, Channel, DATA, OPEN, OPEN_EXTRA, REFUSAL, SendLog, Session};
+use super::{ACK, Channel, DATA, OPEN, OPEN_EXTRA, PLACES, REFUSAL, SendLog, Session};
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES, tunnels::limits};
 
 const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
@@ -14,10 +14,10 @@ const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
 /// If the session panics, or holds more than its limits allow.
 pub fn tunnel(script: &[u8]) {
     let Some((&role, steps)) = script.split_first() else { return };
-    let (mut session, mut now, mut copies) =
-        (Session::<()>::new(role & 1 == 1, 7), Instant::now(), Vec::new());
     let places = if role & 2 == 2 { 3 } else { limits::TUNNEL_CHANNELS };
-    session.announce(places);
+    let mut session = Session::<()>::new(role & 1 == 1, 7, places);
+    let mut now = Instant::now();
+    let mut copies = Vec::new();
     let mut result = hello(&mut session, 1, 0);
     for &[action, kind, id, value] in steps.as_chunks().0 {
         if result.is_err() {
@@ -69,8 +69,7 @@ pub fn tunnel(script: &[u8]) {
 
 /// The responder of a tunnel, which has accepted one channel.
 pub(in crate::engine::tunnels) fn with_channel() -> Session<()> {
-    let mut session = Session::new(false, 7);
-    session.announce(limits::TUNNEL_CHANNELS);
+    let mut session = Session::new(false, 7, limits::TUNNEL_CHANNELS);
     assert!(hello(&mut session, 1, 0).and_then(|()| frame(&mut session, OPEN, 1, 1)).is_ok());
     session.admit(Instant::now());
     session.channels[0].0.accept(&mut session.log);
@@ -94,15 +93,18 @@ fn hello(session: &mut Session<()>, peer: u8, more: u32) -> Result<(), Reason> {
     session.on_hello(&hello).map(drop)
 }
 
-/// A frame of the peer, with what has to follow it.
+/// A frame of the peer, with what has to follow it, and after the peer's places.
 fn frame(session: &mut Session<()>, kind: u8, id: u32, count: usize) -> Result<(), Reason> {
-    let (value, body) = match kind {
+    if kind != PLACES && session.places.theirs.is_none() && session.partial_frame.is_empty() {
+        frame(session, PLACES, 0, limits::TUNNEL_CHANNELS)?;
+    }
+    let (value, payload) = match kind {
         DATA => (count as u32, vec![7; count]),
         OPEN | OPEN_EXTRA => (SERVICES[count % 3].len() as u32, SERVICES[count % 3].into()),
         ACK => (session.log.acknowledged.wrapping_add(count as u32), Vec::new()),
         _ => (count as u32, Vec::new()),
     };
-    session.receive(&[&[kind][..], &id.to_be_bytes(), &value.to_be_bytes(), &body].concat())
+    session.receive(&[&[kind][..], &id.to_be_bytes(), &value.to_be_bytes(), &payload].concat())
 }
 
 /// What the socket of a channel causes.

@@ -1,7 +1,7 @@
 //! Limits the number of channels in a tunnel, and decides which of them wait. This module does no I/O and
 //! takes the time as an argument.
 //!
-//! Each open channel occupies one *place*. Each end announces its number of places in its first frame. A
+//! Each open channel occupies one place. Each end announces its number of places in its first frame. A
 //! service may take a place while its open channels number less than 16 times the free places, so some places
 //! always remain for other services. Of 1,280 places, for example, one service gets 1,205. A channel without
 //! a place waits at the initiator, and so does a channel to a port that the other end has refused as busy.
@@ -36,16 +36,19 @@ const FREE_PLACES_FACTOR: usize = 16;
 const DEVICE_PLACES_FACTOR: usize = 4 * FREE_PLACES_FACTOR;
 
 /// What one end knows about the places of both ends.
-#[derive(Default)]
 pub(super) struct PlaceCounts {
     /// The number of places that this end has announced.
-    ours: Option<usize>,
+    ours: usize,
     /// The number of places that the other end has announced.
     pub(super) theirs: Option<usize>,
-    /// Whether any frame of the other end has arrived, so that `theirs` is final.
-    pub(super) is_known: bool,
     /// When to retry the channels that were refused.
     retry_at: Option<Instant>,
+}
+
+impl PlaceCounts {
+    pub(super) fn new(ours: usize) -> Self {
+        PlaceCounts { ours, theirs: None, retry_at: None }
+    }
 }
 
 /// Whether a channel has a place, and of which kind.
@@ -63,32 +66,24 @@ pub(in crate::engine::tunnels) enum Admission {
 }
 
 impl<E> Session<E> {
-    /// Announces this end's number of places. This must precede any other frame.
-    pub(in crate::engine::tunnels) fn announce(&mut self, places: usize) {
-        self.places = PlaceCounts { ours: Some(places), ..PlaceCounts::default() };
-        self.log.push(PLACES, 0, places as u32);
-    }
-
-    /// Repeats the announcement, and forgets that of the other end, which has restarted and may be of another
-    /// version.
-    pub(super) fn announce_again(&mut self) {
-        if let Some(places) = std::mem::take(&mut self.places).ours {
-            self.announce(places);
-        }
+    /// Announces this end's number of places to a new session of the other end, which has yet to announce its
+    /// own. This must precede any other frame.
+    pub(super) fn announce(&mut self) {
+        self.places = PlaceCounts::new(self.places.ours);
+        self.log.push(PLACES, 0, self.places.ours as u32);
     }
 
     /// Returns the tags of this end and of the other end. A tag is four bytes of an end's session ID, by
-    /// which datagrams that travel outside the tunnel's stream address that end. The second is `None` unless
-    /// the other end accepts such datagrams, which it shows by announcing its places.
+    /// which datagrams that travel outside the tunnel's stream address that end. The second is `None` until
+    /// the hello of the other end has arrived.
     pub(in crate::engine::tunnels) fn tags(&self) -> (u32, Option<u32>) {
         let own_tag = super::number(&self.id[4..]);
-        let peer_session = if self.places.theirs.is_some() { self.peer_session } else { None };
-        (own_tag, peer_session.map(|id| super::number(&id[4..])))
+        (own_tag, self.peer_session.map(|id| super::number(&id[4..])))
     }
 
     /// Whether the other end may not open another channel.
     pub(super) fn is_full(&self) -> bool {
-        self.channels.len() >= self.places.ours.unwrap_or(limits::TUNNEL_CHANNELS)
+        self.channels.len() >= self.places.ours
     }
 
     /// Opens the waiting channels for which there are places. Returns whether any are still waiting, and when
@@ -124,8 +119,7 @@ impl<E> Session<E> {
             let is_extra = open_count >= SERVICE_CHANNELS;
             let has_used_its_share = open_count >= FREE_PLACES_FACTOR * free_places
                 || channel.is_for_device() && device_channels >= DEVICE_PLACES_FACTOR * free_places;
-            // An extra channel also waits until it is known whether the other end supports those.
-            if has_used_its_share || is_extra && !places.is_known {
+            if has_used_its_share {
                 blocked.push(at);
                 continue;
             }
@@ -135,9 +129,8 @@ impl<E> Session<E> {
                 retries_left -= 1;
             }
             let (channel, _) = &mut channels[at];
-            let is_narrow = is_extra && places.theirs.is_some();
-            channel.take_place(is_extra, is_narrow);
-            let kind = if is_narrow { OPEN_EXTRA } else { OPEN };
+            channel.take_place(is_extra);
+            let kind = if is_extra { OPEN_EXTRA } else { OPEN };
             log.push_bytes(kind, channel.id, channel.service.as_bytes());
         }
         let has_waiting_channels = !blocked.is_empty() || places.retry_at.is_some();
@@ -146,11 +139,10 @@ impl<E> Session<E> {
 }
 
 impl Channel {
-    /// Gives the channel a place, and its initial window in both directions. With `is_narrow`, that is the
-    /// small window of an extra channel.
-    pub(super) fn take_place(&mut self, is_extra: bool, is_narrow: bool) {
+    /// Gives the channel a place, and its initial window in both directions.
+    pub(super) fn take_place(&mut self, is_extra: bool) {
         self.admission = if is_extra { Admission::Extra } else { Admission::Ordinary };
-        self.min_window = if is_narrow { EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
+        self.min_window = if is_extra { EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
         self.credit = self.min_window;
         self.granted = self.min_window;
         self.window = self.min_window;

@@ -29,7 +29,8 @@ fn settle(a: &mut End, b: &mut End) {
 
 /// Two ends with accepted channels.
 fn pair(channels: usize) -> (End, End) {
-    let (mut a, mut b) = (End::new(true, 1), End::new(false, 2));
+    let mut a = End::new(true, 1, limits::TUNNEL_CHANNELS);
+    let mut b = End::new(false, 2, limits::TUNNEL_CHANNELS);
     connect(&mut a, &mut b);
     (0..channels).for_each(|_| a.open("echo".into(), ()));
     settle(&mut a, &mut b);
@@ -60,12 +61,12 @@ fn frame(kind: u8, channel: u32, value: u32) -> Vec<u8> {
 
 #[test]
 fn the_wire_format_stays() {
-    let mut a = End::new(true, 7);
+    let mut a = End::new(true, 7, 128);
     a.open("up".into(), ());
     a.admit(std::time::Instant::now());
-    assert_eq!(take(&mut a, 99), b"\x01\0\0\0\x01\0\0\0\x02up");
+    assert_eq!(take(&mut a, 99), b"\x10\0\0\0\0\0\0\0\x80\x01\0\0\0\x01\0\0\0\x02up");
     let (_, b) = pair(1);
-    assert_eq!(&b.hello(), b"\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\x0d");
+    assert_eq!(&b.hello(), b"\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\x16");
 }
 
 #[test]
@@ -101,7 +102,7 @@ fn an_idle_channel_gives_its_window_back() {
 fn a_restart_ends_open_channels_and_repeats_those_that_wait() {
     let (mut a, _) = pair(1);
     a.open("later".into(), ());
-    let mut b = End::new(false, 3);
+    let mut b = End::new(false, 3, limits::TUNNEL_CHANNELS);
     connect(&mut a, &mut b);
     settle(&mut a, &mut b);
     assert_eq!([a.channels[0].0.reset, a.channels[1].0.reset], [Some(Reason::Lost), None]);

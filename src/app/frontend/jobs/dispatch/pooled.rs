@@ -208,7 +208,7 @@ mod tests {
     fn apply(pool: &mut PooledCalls, number: usize) -> UnixStream {
         let (mut caller, socket) = UnixStream::pair().expect("sockets");
         pool.greet(
-            Call { peer: peer(number), service: Service::exec(), socket: socket.into() },
+            Call { peer: peer(number), service: Service::Exec, socket: socket.into() },
             &Greeting::parse("a"),
         );
         caller.set_nonblocking(true).expect("a socket");

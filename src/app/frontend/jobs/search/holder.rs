@@ -102,7 +102,7 @@ impl Holder {
         let absent_since = Instant::now();
         let mut denied_since = None;
         while absent_since.elapsed() < ABSENCE {
-            match timeout(ANSWER_TIME, OpenCall::open(&self.handle, self.board, Service::exec())).await {
+            match timeout(ANSWER_TIME, OpenCall::open(&self.handle, self.board, Service::Exec)).await {
                 Some(Ok(call)) if call.greeting.hold == Some(self.id) => {
                     call.request(Request::Resume(self.id, self.began_at.elapsed()));
                     if is_answered(&call).await {

@@ -3,11 +3,10 @@ use std::time::Instant;
 use super::*;
 use crate::engine::{limits::TUNNEL_PLACES, tunnels::session::places::EXTRA_WINDOW};
 
-/// `places`: those of the other end, unless it is of 0.2. The initiator wants so many channels to one port.
-fn crowd(places: Option<usize>, channels: usize) -> (End, End) {
-    let (mut a, mut b) = (End::new(true, 1), End::new(false, 2));
-    a.announce(TUNNEL_PLACES);
-    places.into_iter().for_each(|places| b.announce(places));
+/// Two ends, of which the responder has `places`. The initiator wants so many channels to one port.
+fn crowd(places: usize, channels: usize) -> (End, End) {
+    let mut a = End::new(true, 1, TUNNEL_PLACES);
+    let mut b = End::new(false, 2, places);
     connect(&mut a, &mut b);
     (0..channels).for_each(|_| a.open("127.0.0.1:80".into(), ()));
     for _ in 0..2 {
@@ -22,7 +21,7 @@ fn crowd(places: Option<usize>, channels: usize) -> (End, End) {
 
 #[test]
 fn a_busy_port_leaves_places_to_others() {
-    for (places, open) in [(None, 121), (Some(TUNNEL_PLACES), 1205)] {
+    for (places, open) in [(limits::TUNNEL_CHANNELS, 121), (TUNNEL_PLACES, 1205)] {
         let (mut a, mut b) = crowd(places, 1300);
         assert_eq!(b.channels.len(), open);
         assert!(a.channels.iter().all(|(channel, _)| channel.reset.is_none()));
@@ -39,7 +38,7 @@ fn a_busy_port_leaves_places_to_others() {
 
 #[test]
 fn many_devices_leave_places_to_the_peers_own_ports() {
-    let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 0);
+    let (mut a, mut b) = crowd(TUNNEL_PLACES, 0);
     for number in 0..1300 {
         a.open(format!("/lan/device{}:80", number % 100), ());
     }
@@ -51,8 +50,8 @@ fn many_devices_leave_places_to_the_peers_own_ports() {
 }
 
 #[test]
-fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
-    let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 1000);
+fn extra_channels_have_small_windows() {
+    let (mut a, mut b) = crowd(TUNNEL_PLACES, 1000);
     assert!(b.channels.iter().map(|(channel, _)| channel.memory()).sum::<usize>() < limits::TUNNEL_BYTES / 3);
     for (free, grows) in [(limits::TUNNEL_BYTES / 2, false), (limits::TUNNEL_BYTES, true)] {
         b.log.set_window_from_free_bytes(free);
@@ -62,8 +61,6 @@ fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
         assert_eq!(b.channels[999].0.memory() > EXTRA_WINDOW, grows);
         settle(&mut a, &mut b);
     }
-    let (a, b) = crowd(None, 100);
-    assert_eq!((b.channels[99].0.memory(), a.tags().1), (limits::TUNNEL_WINDOW, None));
 }
 
 #[test]
