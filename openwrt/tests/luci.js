@@ -86,9 +86,7 @@ async function status() {
 	assert.match(text, /16Uiu2HA\w+/);
 	assert.match(text, /den .*friend<b>/, 'the room and who is there, as text');
 	assert.match(text, /direct .*\/ip4\/127\.0\.0\.1/);
-	const { '/usr/bin/warren ctl --json --control /var/run/warren/control overview': released, ...others } = acl.read.file;
-	assert.deepStrictEqual(released, [ 'exec' ], 'programs of 0.4 may still call this through rpcd');
-	assert.strictEqual(allowed, Object.keys(others).length, 'the ACL allows what is needed and no more');
+	assert.strictEqual(allowed, Object.keys(acl.read.file).length, 'the ACL allows what is needed and no more');
 	await polls[0]();
 	assert.match(words(shown), /16Uiu2HA\w+/, 'the second look');
 

@@ -36,6 +36,7 @@ mod socks;
 pub(crate) mod stdio;
 pub(crate) mod terminal;
 mod text;
+mod users;
 #[cfg(feature = "web")]
 pub(crate) mod web;
 

@@ -18,6 +18,7 @@ use std::{
     io::{self, IsTerminal},
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 
 use smol::{Executor, Task, future};
@@ -40,7 +41,7 @@ use crate::{
             terminal::{self, Pipe},
             web::WebServer,
         },
-        limits, nat_report,
+        nat_report,
     },
     base::{
         accounts::Account,
@@ -77,8 +78,10 @@ use crate::{
     net::transport::proxy::Proxy,
 };
 
-/// An error with which the program exits. It is unrelated to `config.faults`, the list of current problems
-/// that a running node shows to the user.
+/// How often a node that is built with glibc gives freed memory back to the system.
+const HEAP_TRIM: Duration = Duration::from_secs(30);
+
+/// An error with which the program exits. It is unrelated to the faults of a running node.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The command line or a configuration file is wrong.
@@ -311,7 +314,6 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         // Decide what the node remembers across restarts.
         config.decide_what_to_remember();
     }
-    // `config.kept` has the paths of the node's state files.
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
     // Record the paths of the node's files for `warren backup`.
     let _places = kept.and_then(|kept| {
@@ -343,7 +345,7 @@ fn run_node(
     let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
     let web = open_web(&config)?;
-    // This finds the file of typed lines, and renames it if it still has its path of version 0.2. That must
+    // This finds the file of typed lines, and renames it if it still has its former path. That must
     // happen before the node starts, since `--history` may name the same path.
     let typed_lines_file = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
@@ -406,7 +408,7 @@ fn run_node(
 }
 
 /// Whether a terminal hides addresses and connections. That does not suit a relay, whose operator wants its
-/// addresses, or plain rooms (a simpler format for other libp2p programs), whose members have no names.
+/// addresses, or plain rooms, whose members have no names.
 fn is_quiet(config: &Config) -> bool {
     config.log.verbosity == 0 && !config.is_relay && !config.plain
 }
@@ -488,7 +490,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let is_limited = permissions == TokenPermissions::Limited && !has_grants;
     if is_limited {
         logs::warn!(
-            "the page's token may be from warren 0.2, so the page cannot pair, grant permissions or download files; for that, \
+            "the page's token may be from an early version, so the page cannot pair, grant permissions or download files; for that, \
              delete '{}' and restart",
             kept.web_token.display()
         );
@@ -511,7 +513,7 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         let origins = config.web_origins.clone();
         // Whether persistent sessions get the messages that arrive after they were reported as missing.
         let wants_late = config.mqtt_late;
-        // Whether a leaf, which reaches its room through one member, puts its clients' topics under its name.
+        // Whether a leaf puts its clients' topics under its name.
         let is_site = config.mqtt_site;
         spawn_when_open(&host.executor, handle, server, move |server, _, handle| {
             let server = server
@@ -527,7 +529,7 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
 
 async fn keep_trimming(trim: fn()) {
     loop {
-        Delay::new(limits::HEAP_TRIM).await;
+        Delay::new(HEAP_TRIM).await;
         trim();
     }
 }

@@ -8,7 +8,7 @@ use std::{
 use async_signal::Signal;
 use futures::{FutureExt, StreamExt};
 
-use crate::base::on_thread;
+use crate::base::{files, on_thread};
 
 /// Catches a set of signals until it is dropped. It does not report which signal arrived.
 pub(crate) struct Signals(async_signal::Signals);
@@ -49,4 +49,12 @@ impl AsFd for Signals {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
+}
+
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
+pub(crate) fn is_ignored(signal: rustix::process::Signal) -> bool {
+    let status = files::system_text("/proc/self/status");
+    // MIPS has 128 signals.
+    let mask = files::system_field(&status, "SigIgn:").and_then(|mask| u128::from_str_radix(mask, 16).ok());
+    mask.unwrap_or(0) >> (signal.as_raw() - 1) & 1 == 1
 }

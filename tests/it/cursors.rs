@@ -285,8 +285,7 @@ fn stand_in(dir: &Dir, refused: &'static str, code: &'static str) -> String {
                         r#"{{"event":"error","id":{id},"error":"{code}","message":"of {lines}"}}"#
                     )?
                 }
-                "listen" => writeln!(stream, r#"{{"event":"message","room":"den","text":"hello"}}"#)?,
-                _ => writeln!(stream, r#"{{"event":"ok","id":{id}}}"#)?,
+                _ => writeln!(stream, r#"{{"event":"ok","id":{id},"version":"1"}}"#)?,
             }
         }
         std::io::Result::Ok(())
@@ -323,18 +322,6 @@ fn a_publisher_is_told_of_a_member_that_stands_still_and_that_catches_up() {
         assert!(code == Some(4) && publish.log().contains(&bob.peer), "{code:?}: {}", publish.log());
         assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), 300), 0..300);
     });
-}
-
-#[test]
-fn a_node_of_0_2_still_serves_what_it_can() {
-    let (dir, other) = (Dir::new(), Dir::new());
-    let control = stand_in(&dir, "follow", "bad_command");
-    assert_eq!(finish(&dir, &["sub", "--control", &control, "-n", "1", "den"]).stdout, "hello\n");
-    let since = finish(&dir, &["sub", "--control", &control, "--since", "1h", "den"]);
-    assert!(since.code == Some(1) && since.stderr.contains("restart"), "{since:?}");
-    let control = stand_in(&other, "confirm", "bad_command");
-    let sent = finish(&dir, &["pub", "--control", &control, "--json", "den", "a"]);
-    assert_eq!((sent.code, sent.stdout.lines().count()), (Some(0), 1));
 }
 
 #[test]

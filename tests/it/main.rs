@@ -149,5 +149,7 @@ mod urls;
 mod usage;
 #[cfg(all(feature = "control", feature = "history"))]
 mod values;
+#[cfg(feature = "default")]
+mod versions;
 #[cfg(feature = "web")]
 mod web;

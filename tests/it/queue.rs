@@ -1,12 +1,6 @@
 //! Store and forward: `pub --queue`, and `queue` in JSON.
 
-use std::{
-    fs::File,
-    io::{BufRead, BufReader, Write},
-    os::unix::net::UnixListener,
-    sync::Arc,
-    thread,
-};
+use std::{fs::File, sync::Arc};
 
 use warren_sim::in_virtual_time;
 
@@ -80,22 +74,6 @@ fn nothing_is_queued_where_it_would_be_lost_at_once() {
         let answer = ask(&mut ada, r#""cmd":"send","room":"lobby","text":"a","queue":true"#);
         assert_eq!(answer.text("error"), "no_queue");
     }
-}
-
-#[test]
-fn an_older_node_is_given_no_message() {
-    let dir = Dir::new();
-    let listener = UnixListener::bind(dir.path("older")).expect("a socket");
-    let older = thread::spawn(move || {
-        let (mut stream, _) = listener.accept().expect("a client");
-        writeln!(stream, r#"{{"event":"ok","cmd":"visit","id":1}}"#).expect("it writes");
-        BufReader::new(stream).lines().map_while(Result::ok).count()
-    });
-    assert_refused(
-        &finish(&dir, &["pub", "--queue", "--control", &dir.path("older"), "den", "a"]),
-        "too old",
-    );
-    assert_eq!(older.join().expect("its lines"), 1);
 }
 
 #[test]

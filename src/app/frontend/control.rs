@@ -24,6 +24,7 @@ use std::{
         },
     },
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use rustix::fs::Mode;
@@ -48,9 +49,13 @@ use crate::{
     net::transport::readiness::Polled,
 };
 
+/// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle
+/// node.
+const CONTROL_PATH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Length of the kernel's queue of connections that are not yet accepted. It lets all clients reconnect at
-/// once after a restart. A non-blocking `connect` fails if the queue is full.
-const BACKLOG: i32 = MAX_CLIENTS as i32 + limits::CONTROL_BACKLOG;
+/// once after a restart, with some to spare. A non-blocking `connect` fails if the queue is full.
+const BACKLOG: i32 = MAX_CLIENTS as i32 + 64;
 
 /// A listening control socket. Dropping it removes its file.
 pub(crate) struct Control {
@@ -191,7 +196,7 @@ enum ServerEvent {
 /// socket.
 async fn renew(path: PathBuf, file_id: FileId, faults: &FaultList) -> Control {
     loop {
-        Delay::new(limits::CONTROL_PATH_CHECK_INTERVAL).await;
+        Delay::new(CONTROL_PATH_CHECK_INTERVAL).await;
         let thread_path = path.clone();
         let recreate_if_gone = move || {
             if file_id.is_at(&thread_path) { Ok(None) } else { Control::new(&thread_path).map(Some) }

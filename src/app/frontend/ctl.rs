@@ -38,6 +38,7 @@ mod subscriber;
 pub(super) mod throttling;
 mod transfers;
 mod up;
+mod version;
 mod wake;
 
 pub(crate) use self::own_node::OwnNode;
@@ -69,7 +70,7 @@ use libp2p::Multiaddr;
 use tinyjson::JsonValue;
 
 use self::{
-    client::{ControlClient, PeerSilent, ReceivedLine},
+    client::{ControlClient, ReceivedLine},
     input::InputLines,
     sockets::{connect, existing_sockets, is_node_absent},
 };
@@ -80,11 +81,12 @@ use super::{
     mainline::{LOCAL_ONLY, TO_INVITE},
     qr,
     text::one_line,
+    users::User,
 };
 use crate::{
     app::cli::Invite,
     base::{
-        features, files,
+        features,
         model::{
             InvitationError, NameError, PeerNameError, Role, Room, invitation::terms::Terms,
             roster_name::RosterName, spelling,
@@ -122,9 +124,17 @@ pub(crate) enum CtlError {
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
     NotAllowed { path: PathBuf, owner: String },
-    /// The control connection failed or timed out, or a remote peer did not answer (`PeerSilent`).
-    #[error("{prefix}{0}", prefix = if PeerSilent::is(.0) { "" } else { "the connection with the node broke: " })]
+    #[error("the connection with the node broke: {0}")]
     Broken(io::Error),
+    /// A peer has timed out, while the local node works.
+    #[error(
+        "{peer} has not answered within {time:?}: it is offline, out of reach or busy; --timeout waits longer"
+    )]
+    PeerSilent { peer: String, time: Duration },
+    #[error("the running node is too old for this command; restart the node, as by 'warren restart'")]
+    OldNode,
+    #[error("{0} is too old for this command; upgrade warren there, and restart the node")]
+    OldPeer(String),
     #[error("give one of --owner, --keeper and --revoke, or --revoke --keeper")]
     Invite,
     /// `pub` or `sub` was given the invitation to a private room.
@@ -175,8 +185,6 @@ pub(crate) enum CtlError {
     Unsent { failed: usize, sent: usize },
     #[error("{received} of {count} messages came in time")]
     Few { received: usize, count: usize },
-    #[error("{0} messages were dropped: the reader of this output is too slow")]
-    Lagged(usize),
 }
 
 /// A refused command.
@@ -189,15 +197,19 @@ pub(crate) struct RefusedCommand {
 }
 
 impl RefusedCommand {
+    /// Returns the node's answer, or `null` if the refusal is not the node's.
+    fn answer(&self) -> JsonValue {
+        self.line.as_deref().and_then(json::read).unwrap_or(JsonValue::Null)
+    }
+
     /// Whether the node has refused with this error code.
     fn is(&self, code: &str) -> bool {
-        let refusal = self.line.as_deref().and_then(json::read);
-        refusal.is_some_and(|refusal| refusal.text("error") == code)
+        self.answer().text("error") == code
     }
 
     /// Whether a private room is unavailable only because the node has not reached a member yet.
     fn is_opening(&self) -> bool {
-        self.line.as_deref().and_then(json::read).is_some_and(|refusal| refusal.has("opening"))
+        self.answer().has("opening")
     }
 }
 
@@ -230,6 +242,7 @@ impl CtlError {
             | CtlError::Nowhere
             | CtlError::NotAllowed { .. }
             | CtlError::Broken(_)
+            | CtlError::PeerSilent { .. }
             | CtlError::Gone
             | CtlError::Full(_) => 3,
             CtlError::Refused(refusal) if refusal.is("undelivered") => 4,
@@ -272,12 +285,6 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         return Err(CtlError::Usage("--revoke makes no invitation; leave --once and --for out".into()));
     }
     let mut client = connect(args.control)?;
-    if terms.differ_from_default() {
-        check_terms(
-            &mut client,
-            if args.leaf { "have leaves" } else { "honour --ephemeral, --once or --for" },
-        )?;
-    }
     if args.revoke {
         if args.owner || is_private {
             return Err(CtlError::Invite);
@@ -319,7 +326,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     }
 }
 
-/// Revokes all invitations to a room or, with `keepers`, the keepers (nodes that store its messages).
+/// Revokes all invitations to a room or, with `keepers`, its keepers.
 fn revoke_all(
     client: &mut ControlClient,
     room: Option<Room>,
@@ -378,8 +385,7 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
     Ok(())
 }
 
-/// Shows the recovery code, the secret that makes any node an owner, if `answer` (the answer to `invite`) is
-/// for a newly created private room.
+/// Shows the recovery code if `answer`, the answer to `invite`, is for a newly created private room.
 fn show_code_if_new(
     client: &mut ControlClient,
     role: Option<Role>,
@@ -387,33 +393,6 @@ fn show_code_if_new(
     answer: &JsonValue,
 ) -> Result<(), CtlError> {
     if role.is_some() && !answer.has("existing") { recovery::show_first_code(client, room) } else { Ok(()) }
-}
-
-/// Fails if `--as` is given and the node does not support it. An older node would ignore the option, and
-/// create an invitation for anybody.
-fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), CtlError> {
-    if name.is_none() {
-        return Ok(());
-    }
-    // A node that knows the command `members` also supports names.
-    match client.ask(&Object::command("members")) {
-        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(
-            "the node that runs cannot give names; --as needs warren 0.4 with private rooms".into(),
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Fails if the node is older than 0.5, and would ignore the terms of an invitation. The probe is a command
-/// that such a node does not know, and that has no effect on a newer one. `what` completes the error message
-/// "the node that runs cannot ...".
-fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
-    match client.ask(&Object::command("revoke_invitation").text("invitation", "")) {
-        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(format!(
-            "the node that runs cannot {what}; restart it with warren 0.5 or later, with private rooms"
-        ))),
-        _ => Ok(()),
-    }
 }
 
 /// Prints the notes of an answer to standard error, since scripts read standard output.
@@ -431,7 +410,6 @@ fn invitation(
     name: Option<&String>,
     terms: Terms,
 ) -> Result<ReceivedLine, CtlError> {
-    check_names(client, name)?;
     let leaf_or_ephemeral = terms.is_leaf.then_some("leaf").or(terms.is_ephemeral.then_some("ephemeral"));
     let command_json = Object::command("invite")
         .maybe("room", room.as_ref())
@@ -472,11 +450,10 @@ fn owner(path: &Path) -> String {
     let Some(file) = path.ancestors().find_map(|path| fs::metadata(path).ok()) else {
         return "another user".into();
     };
-    let users = files::system_text("/etc/passwd");
-    // A line has the form `NAME:PASSWORD:UID:...`.
-    let is_owner = |line: &&str| line.split(':').nth(2).and_then(|id| id.parse().ok()) == Some(file.uid());
-    let name = users.lines().find(is_owner).and_then(|line| line.split(':').next());
-    name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
+    match User::with_id(file.uid()) {
+        Some(user) => format!("user '{}'", user.name),
+        None => format!("user {}", file.uid()),
+    }
 }
 
 /// Prints the node's JSON answer, even if it is a refusal. A refusal is returned even if the output is

@@ -93,7 +93,7 @@ pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
     formatted
 }
 
-/// Formats a `gap` event, which reports missing messages.
+/// Formats a `gap` event.
 pub(super) fn gap(gap: &JsonValue) -> String {
     let author = if !gap.has("peerId") {
         None
@@ -388,8 +388,7 @@ pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
     view.each("files", &transfer)
 }
 
-/// Formats a transfer, which takes a file to or from one peer, as in
-/// `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
+/// Formats a transfer, as in `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
 pub(super) fn transfer(transfer: &JsonValue) -> String {
     let way = if transfer.text("direction") == "inbound" { "from" } else { "to" };
     let number = count(transfer, "transfer");

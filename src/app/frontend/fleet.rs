@@ -7,7 +7,7 @@ use std::{os::fd::OwnedFd, sync::Arc};
 
 use smol::{Executor, Task, future};
 
-use super::{control, limits, metrics};
+use super::{control, metrics};
 use crate::{
     base::{features, logs},
     engine::{
@@ -16,9 +16,12 @@ use crate::{
     },
 };
 
+/// Maximum number of operator connections. Each costs as much as a client of the control socket.
+const FLEET_CLIENTS: usize = 8;
+
 /// Registers the control and metrics services, and serves operators until the node stops.
 pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
-    let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
+    let (calls, queue) = async_channel::bounded(FLEET_CLIENTS);
     for service in [Service::Control, Service::Metrics] {
         // With an empty `from`, only the peers that the configuration allows may call.
         let serve = TunnelCommand::Serve { service, from: Vec::new(), calls: calls.clone() };
@@ -30,15 +33,14 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
         clients.retain(|client| !client.is_finished());
         let socket = OwnedFd::from(socket);
         let client: future::Boxed<()> = match service {
-            _ if clients.len() >= limits::FLEET_CLIENTS => {
+            _ if clients.len() >= FLEET_CLIENTS => {
                 let message = format!("there are {} clients already; try again later", clients.len());
                 control::refuse(&socket.into(), &message);
                 continue;
             }
             Service::Control => {
                 logs::info!("the operator {peer} controls this node");
-                // A limited handle has only the permissions of version 0.2, which include no downloads. The
-                // limit is lifted below if this operator may download.
+                // A limited handle cannot download files. The limit is lifted below if this operator may.
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
                     let has_files =
@@ -55,15 +57,15 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 
 /// Returns whether an operator may download files from this node.
 ///
-/// In version 0.2, `--operator` gave no access to files, so that option alone still gives none. Contacts
-/// (paired peers) and `warren allow` were introduced later, together with that access.
+/// `--operator` alone gives no access to files. The operator also has to be a contact, or to have its
+/// permission from `warren allow`.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::engine::settings::{Grantee, contacts::Permission};
 
     let Ok(holders) = handle.permissions().await else { return false };
     let operator = Permission::Operator.to_string();
     let entry = holders.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
-    // Only a contact has a `name`. `rights` are the stored permissions, and `configured` are those from the
+    // Only a contact has a `name`. `permissions` are the stored ones, and `configured` are those from the
     // command line and the configuration file.
     let is_contact = entry.is_some_and(|entry| entry.name.is_some());
     let has_stored_permission = entry.is_some_and(|entry| entry.permissions.contains(&operator));

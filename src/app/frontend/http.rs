@@ -32,6 +32,17 @@ use crate::{
     net::transport::tcp,
 };
 
+/// How long a request's head may take from its first byte to its last.
+const HTTP_HEAD_TIME: Duration = Duration::from_secs(5);
+
+/// How long a connection may be idle before its first request, and between two: longer than a scraper's interval.
+const HTTP_IDLE: Duration = Duration::from_secs(90);
+
+const _: () = assert!(HTTP_IDLE.as_secs() > 60 && HTTP_HEAD_TIME.as_secs() < HTTP_IDLE.as_secs());
+
+/// Pause after a failed accept, as when there are no file descriptors left.
+const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
 /// A listening server.
 pub(crate) struct HttpServer {
     listener: Async<TcpListener>,
@@ -95,7 +106,7 @@ impl HttpServer {
                 }
                 Err(e) => {
                     logs::debug!("no HTTP connections are accepted for now: {e}");
-                    Delay::new(limits::HTTP_ACCEPT_PAUSE).await;
+                    Delay::new(HTTP_ACCEPT_PAUSE).await;
                 }
             }
         }
@@ -184,7 +195,7 @@ async fn next_request(
 ) -> io::Result<Option<Result<Request, Response>>> {
     if buffer.is_empty() {
         let first = read(stream, buffer);
-        if with_timeout(limits::HTTP_IDLE, first, "no request arrives").await? == 0 {
+        if with_timeout(HTTP_IDLE, first, "no request arrives").await? == 0 {
             return Ok(None);
         }
     }
@@ -200,7 +211,7 @@ async fn next_request(
             }
         }
     };
-    match with_timeout(limits::HTTP_HEAD_TIME, head, "").await {
+    match with_timeout(HTTP_HEAD_TIME, head, "").await {
         Err(e) if e.kind() == io::ErrorKind::TimedOut => {
             Ok(Some(Err(Response::text(408, "the request takes too long\n"))))
         }
@@ -238,8 +249,7 @@ async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
         }
         Ok(())
     };
-    with_timeout(limits::HTTP_HEAD_TIME, discard_until_closed, "the client does not close the connection")
-        .await
+    with_timeout(HTTP_HEAD_TIME, discard_until_closed, "the client does not close the connection").await
 }
 
 /// Returns the result of `operation`, or a `TimedOut` error with the text `message` once `time` has passed.

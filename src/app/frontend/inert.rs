@@ -53,7 +53,7 @@ impl NoServer {
     pub(crate) async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }
 
-/// Closes the connection of an operator, a peer that monitors this node remotely, without sending metrics.
+/// Closes the connection of an operator without sending metrics.
 pub(crate) async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
 
 /// Stands in for a configured MQTT server. Unlike [`NoServer`] it has a value, so that the compiler does not

@@ -37,10 +37,26 @@ pub(crate) mod runners;
 pub(super) mod search;
 mod wire;
 
+use std::{
+    env,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
 pub use self::runner::{INIT_ARGUMENT, InitCalls, run_init};
 pub(crate) use self::{caller::run_program, hold::hold_board, runner::run_jobs};
 
+static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
 /// Whether `warren exec` or `warren hold` has caught SIGINT.
 pub(crate) fn was_interrupted() -> bool {
-    caller::signals::was_interrupted() || hold::was_interrupted()
+    WAS_INTERRUPTED.load(Ordering::Relaxed)
+}
+
+fn user_cache_dir() -> Option<PathBuf> {
+    dir_in_variable("XDG_CACHE_HOME").or_else(|| Some(dir_in_variable("HOME")?.join(".cache")))
+}
+
+fn dir_in_variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name).map(PathBuf::from).filter(|dir| dir.is_absolute())
 }

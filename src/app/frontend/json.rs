@@ -78,7 +78,7 @@ impl BadLine {
 /// adds.
 pub(crate) fn event_line(event: &Event) -> String {
     match event {
-        Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),
+        Event::Started(me) => who_am_i(Object::event("started"), me).line(),
         Event::Listening(addr) => Object::event("listening").show("addr", addr).line(),
         Event::ListeningStopped(addr) => Object::event("listening_stopped").show("addr", addr).line(),
         Event::PeerConnected { peer, addr, inbound, is_relayed } => Object::event("peer_connected")
@@ -353,6 +353,7 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
     object
         .show("peerId", &me.peer)
         .show("nick", &me.nick)
+        .text("version", VERSION)
         .array("rooms", me.rooms.iter().map(|room| string(room.as_str())))
         .array("listening", addresses(&me.listening))
         .array("external", addresses(&me.external))

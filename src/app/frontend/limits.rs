@@ -10,7 +10,6 @@ use crate::{
             history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
             limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
         },
-        tunnels::limits::TUNNEL_CHANNELS,
     },
 };
 
@@ -27,27 +26,9 @@ const _: () = assert!(CURSOR_CHARS < LINE_BYTES && CURSOR_CHARS <= u16::MAX as u
 /// Number of earlier messages that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;
 
-/// How long a pairing code, which makes two nodes contacts, is valid. No pairing waits longer.
-pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
-
-/// How long the side that was given a pairing code searches for the other side. Guessing the port of a NAT
-/// takes up to a minute.
-pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
-
-/// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each
-/// uses a file descriptor.
-pub(crate) const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
-
 /// How long a scrape waits for a node of the fleet. Prometheus gives up after 10 s, and should get the reason
 /// for a failure before that.
 pub(crate) const FLEET_SCRAPE: Duration = Duration::from_secs(8);
-
-/// Maximum size of the metrics of one node of a fleet. A node with the maximum number of rooms needs less
-/// than half.
-pub(crate) const FLEET_METRICS_BYTES: usize = 512 * 1024;
-
-/// Maximum number of operator connections. Each costs as much as a client of the control socket.
-pub(crate) const FLEET_CLIENTS: usize = 8;
 
 const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs());
 
@@ -68,28 +49,15 @@ pub(crate) const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 /// the frontend waits.
 pub(crate) const COMMANDS: usize = 32;
 
-/// Delay after the start before a terminal explains why no peer is there. Peers need a few seconds to find
-/// each other.
-pub(crate) const SOLITUDE: Duration = Duration::from_secs(15);
-
 /// Maximum number of lines in the line editor's history.
 pub(crate) const EDITOR_LINES: usize = 500;
-
-/// Size to which the line editor's history file is limited when it is loaded.
-pub(crate) const EDITOR_BYTES: usize = 64 * 1024;
-
-/// Number of recently seen nicknames that the line editor offers as completions.
-pub(crate) const COMPLETED_NICKS: usize = 64;
 
 /// Number of clients of the control socket that every node serves. A node with more memory serves more.
 pub const CONTROL_CLIENTS: usize = 8;
 
-/// Maximum number of additional clients, each served for only [`CONTROL_VISIT`]. A brief query thus works
+/// Maximum number of additional clients, each served for a few seconds. A brief query thus works
 /// even when all regular slots are taken. Any further client gets an error.
 pub const CONTROL_VISITORS: usize = 4;
-
-/// How long each of the [`CONTROL_VISITORS`] is served.
-pub(crate) const CONTROL_VISIT: Duration = Duration::from_secs(10);
 
 /// Maximum number of responses queued for one client of the control socket. While the queue is full, nothing
 /// is read from the client. The longest response, which lists `ROOMS` rooms with `MEMBERS` members each, has
@@ -99,14 +67,6 @@ pub(crate) const CONTROL_ANSWERS: usize = 4;
 /// Pause after reading some kB from one client, so that the node and the other clients get their turn. It
 /// limits each client to 16 MB/s. A line that never ends is paced in the same way.
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(1);
-
-/// Number of connections to the control socket that can wait to be accepted, besides one for each client that
-/// the largest node serves.
-pub(crate) const CONTROL_BACKLOG: i32 = 64;
-
-/// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle
-/// node.
-pub(crate) const CONTROL_PATH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pause after a failed accept on the control socket, as when no file descriptors are left.
 pub(crate) const CONTROL_PAUSE: Duration = Duration::from_secs(1);
@@ -126,12 +86,6 @@ pub(crate) const HTTP_HEAD_BYTES: usize = 8 * 1024;
 /// Maximum number of header fields in a request.
 pub(crate) const HTTP_HEADERS: usize = 64;
 
-/// How long a request's head may take from its first byte to its last.
-pub(crate) const HTTP_HEAD_TIME: Duration = Duration::from_secs(5);
-
-/// How long a connection may be idle before its first request, and between two: longer than a scraper's interval.
-pub(crate) const HTTP_IDLE: Duration = Duration::from_secs(90);
-
 /// How long a response may take, from the request to its last byte.
 pub(crate) const HTTP_ANSWER_TIME: Duration = Duration::from_secs(10);
 
@@ -141,11 +95,6 @@ pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(SNAPSHOT_TIMEOUT.as_secs() < HTTP_ANSWER_TIME.as_secs());
 
-/// Pause after a failed accept, as when there are no file descriptors left.
-pub(crate) const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
-
-const _: () = assert!(HTTP_IDLE.as_secs() > 60 && HTTP_HEAD_TIME.as_secs() < HTTP_IDLE.as_secs());
-
 // ---- MQTT ---------------------------------------------------------------------------------------
 
 /// Maximum number of client connections. It leaves the node more than half of the usual 1,024 file
@@ -154,9 +103,6 @@ pub(crate) const MQTT_CONNECTIONS: usize = 400;
 
 /// Maximum number of sessions, with or without a connection.
 pub(crate) const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
-
-/// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.
-pub(crate) const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 /// First series number for a server that could not load its stored sessions. Messages of such a series are
 /// not in the stored queues, so the sessions get them from the room once the sessions are loaded, even after
@@ -183,18 +129,8 @@ pub(crate) const MQTT_STORE_FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// to replace a connection.
 pub(crate) const MQTT_STALE_AGE: Duration = Duration::from_secs(15);
 
-/// How long a new connection may take to send its CONNECT.
-pub(crate) const MQTT_CONNECT: Duration = Duration::from_secs(10);
-
-/// How long a CONNECT waits for the pending packets of the connection that it takes over. It is longer than a
-/// subscriber can hold them up.
-pub(crate) const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
-
-/// Maximum length of a client identifier. The specification requires at least 23 bytes.
-pub(crate) const MQTT_NAME_BYTES: usize = 256;
-
 /// Maximum size of a packet with a will, or with a message that fits into an envelope together with the
-/// headers of a series. A larger payload is transferred separately, as a body.
+/// headers of a series. A large payload is transferred separately.
 pub(crate) const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
 
 /// Maximum size of the reference that replaces a large payload.
@@ -203,9 +139,6 @@ pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
 /// How long a client may stall in the middle of a large packet, in either direction. The packet holds memory
 /// that other clients need.
 pub(crate) const MQTT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Maximum size of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
-pub(crate) const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 
 /// Size of one read from a client, and of one write unless a packet extends beyond it.
 pub(crate) const MQTT_CHUNK_BYTES: usize = 16 * 1024;
@@ -221,17 +154,6 @@ pub const MQTT_IN_FLIGHT: usize = 512;
 /// Maximum number of QoS 2 messages that an MQTT 3.1.1 client has not released: 8 kB of identifiers. That
 /// version has no way to announce [`MQTT_IN_FLIGHT`] to the client.
 pub(crate) const MQTT_UNRELEASED: usize = 4096;
-
-/// Size limit of one session's subscriptions. It allows some 3,000, since a large Home Assistant has one for
-/// each entity.
-pub(crate) const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
-
-/// Size limit of the subscriptions of all sessions. Beyond it, a session may still use its equal share.
-pub(crate) const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
-
-/// Maximum number of filters with a wildcard in one session, and in one packet. Every message is compared
-/// with each of them.
-pub(crate) const MQTT_WILDCARDS: usize = 256;
 
 /// Overhead that is accounted for each queued message or subscription.
 pub(crate) const MQTT_ITEM_BYTES: usize = 80;
@@ -269,10 +191,6 @@ pub(crate) const MQTT_ENVELOPES: usize = 64;
 /// Pause after the room refuses an envelope, after a failed accept, and for an address that sent a wrong
 /// password.
 pub(crate) const MQTT_RETRY: Duration = Duration::from_secs(1);
-
-/// Limit on the addresses that are blocked after a wrong password. While it is reached, all addresses that
-/// have never sent a right password are blocked.
-pub(crate) const MQTT_SUSPECTS: usize = 16;
 
 /// Overhead of a retained message in a private room, which pads its messages to fixed sizes. The first number
 /// is added before padding, for the envelope and the author's admission to the room. The second is added
@@ -315,18 +233,8 @@ pub const WEB_PING: Duration = Duration::from_secs(30);
 /// How long the silence may last after a ping before the connection is closed.
 pub const WEB_PONG: Duration = Duration::from_secs(30);
 
-/// Timeout for one write to a WebSocket, of some 32 kB or one long response. The connection of a browser that
-/// stalls for longer is closed.
-pub(crate) const WEB_WRITE: Duration = Duration::from_secs(60);
-
-/// How long the closing of a WebSocket may take.
-pub(crate) const WEB_CLOSE: Duration = Duration::from_secs(2);
-
 /// Number of random bytes in the access token. 16 would be enough.
 pub(crate) const WEB_TOKEN_BYTES: usize = 20;
-
-/// Maximum number of URLs that are printed for a page that listens on all interfaces.
-pub(crate) const WEB_URLS: usize = 4;
 
 const _: () = assert!(WEB_EVENT_BYTES > 16 * ENVELOPE_BYTES && WEB_TOKEN_BYTES >= 16);
 

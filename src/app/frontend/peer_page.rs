@@ -20,6 +20,9 @@ use crate::{
     net::transport,
 };
 
+/// Maximum number of URLs that are printed for a page that listens on all interfaces.
+const WEB_URLS: usize = 4;
+
 /// Placeholder in the HTML that is replaced by the configuration.
 const CONFIG_PLACEHOLDER: &str = "<!--config-->";
 
@@ -93,8 +96,7 @@ impl PeerPage {
 }
 
 /// Returns a link with which a browser accepts an invitation. Returns `None` if the node does not serve the
-/// member page to other machines, or if the invitation does not make a member: it is for a leaf (a small
-/// device that reaches the room through one member), or for a keeper (which only stores the messages).
+/// member page to other machines, or if the invitation is for a leaf or a keeper.
 pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
     // The web server sets `pages` to its address, and to the origin of its first host name if it has one.
     let (addr, origin) = node.pages.get()?;
@@ -124,7 +126,7 @@ pub(super) fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
     let is_usable = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
     // If listing the interfaces fails, the user has to know the address.
     let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_usable);
-    let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
+    let own: Vec<_> = own.take(WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
     let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
     if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }
 }

@@ -23,6 +23,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use async_channel::{Receiver, Sender};
@@ -57,6 +58,10 @@ use crate::{
         Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
     },
 };
+
+/// Delay after the start before a terminal explains why no peer is there. Peers need a few seconds to find
+/// each other.
+const SOLITUDE: Duration = Duration::from_secs(15);
 
 /// An update that the input side sends to the output side.
 enum ScreenUpdate {
@@ -344,8 +349,7 @@ impl RoomChange {
 }
 
 /// Creates the recovery code for a private room that a command has just created, if the output is a terminal.
-/// That code is a secret which makes any node an owner of the room. Returns the lines to append to the
-/// answer.
+/// Returns the lines to append to the answer.
 async fn first_recovery_code(room_change: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (room_change, answer) {
         _ if !style.is_terminal => return None,
@@ -396,7 +400,7 @@ fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
 /// Tells the user if no other member has appeared some time after the start: first briefly, and later with
 /// advice.
 async fn report_no_members(style: Style<'_>, screen: Sender<ScreenUpdate>) -> io::Result<()> {
-    let advice_delay = Delay::new(limits::SOLITUDE);
+    let advice_delay = Delay::new(SOLITUDE);
     Delay::new(SILENT_WAIT).await;
     if style.is_quiet() && advice(style.node).await.is_some() {
         // Either send may fail, if the terminal has closed.

@@ -64,9 +64,9 @@ pub(super) fn messages_only_here(count: u64) -> String {
     format!("{count} message{} that no other member has", if count == 1 { "" } else { "s" })
 }
 
-/// Formats a direct message, which goes to one peer. `state` is `read` or `unread` for a received one, and
-/// otherwise the state of its delivery. `peer` is the [`label`] of the other side. No room's name can imitate
-/// the prefix, since the prefix contains a space.
+/// Formats a direct message. `state` is `read` or `unread` for a received one, and otherwise the state of its
+/// delivery. `peer` is the [`label`] of the other side. No room's name can imitate the prefix, since the
+/// prefix contains a space.
 pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     let text = printable(text);
     match state {

@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     net::SocketAddr,
     task::{Poll, ready},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use heapless::LinearMap;
@@ -14,7 +14,7 @@ use smol::Executor;
 
 use super::NatReport;
 use crate::{
-    app::{config::subcommands::NatConfig, limits},
+    app::config::subcommands::NatConfig,
     base::{logs, metrics::DialOutcome, task, timeout::timeout},
     engine::api::advice::remedy,
     net::{
@@ -37,11 +37,18 @@ use crate::{
     },
 };
 
+/// How long `warren nat` may take. The tests of NAT filtering take 2.5 s.
+const NAT_REPORT: Duration = Duration::from_secs(6);
+
+/// How long `warren nat` waits to learn the IPv6 prefix of a NAT64. A router advertisement can carry that
+/// prefix, and routers delay an advertisement by up to 3.5 s.
+const NAT64_REPORT: Duration = Duration::from_secs(4);
+
 /// What STUN has found out about the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
-/// Examines the network for at most [`limits::NAT_REPORT`]. A machine without IPv4 first waits up to
-/// `limits::NAT64_REPORT` to find a NAT64, the provider's gateway from IPv6 to IPv4.
+/// Examines the network for at most [`NAT_REPORT`]. A machine without IPv4 first waits up to
+/// `NAT64_REPORT` to find a NAT64, the provider's gateway from IPv6 to IPv4.
 ///
 /// # Errors
 /// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
@@ -61,7 +68,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         }
         Poll::Ready(())
     });
-    timeout(limits::NAT64_REPORT, found).await;
+    timeout(NAT64_REPORT, found).await;
     let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
     let quic_task = task::spawn(executor, driver);
     for addr in &config.listen {
@@ -84,13 +91,13 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     let mut verdicts = Verdicts::new();
     let begun = Instant::now();
     if !config.servers.is_empty() {
-        timeout(limits::NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
+        timeout(NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
     }
     // The router is asked to map the port of the QUIC socket, which hole punches share.
     let port = quic.datagrams(DatagramKind::Punch).local_addrs().first().map(SocketAddr::port);
     let routers = match port {
         Some(port) if config.portmap => {
-            portmap::probe(port, executor, limits::NAT_REPORT.saturating_sub(begun.elapsed())).await
+            portmap::probe(port, executor, NAT_REPORT.saturating_sub(begun.elapsed())).await
         }
         _ => Vec::new(),
     };

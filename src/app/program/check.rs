@@ -127,8 +127,7 @@ impl Findings {
         let may_be_input_history = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();
         let has_answered = self.on_optional_disk("--history", dir, move |findings, dir| {
-            // An earlier release stored the terminal's input history in a file of this name. The node moves
-            // that file away when it starts.
+            // The file of typed lines may still have this name. The node moves that file away when it starts.
             if !may_be_input_history || !dir.is_file() {
                 findings.history_files(dir, has_journal);
             }
@@ -163,9 +162,8 @@ impl Findings {
                 true,
             );
         }
-        // This directory has the payloads that are too large for a message.
-        let bodies = dir.join("bodies");
-        self.record("the history's directory", &bodies, check_directory(&bodies), true);
+        let payloads = dir.join("bodies");
+        self.record("the history's directory", &payloads, check_directory(&payloads), true);
     }
 
     /// Checks a directory for received files.

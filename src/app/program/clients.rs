@@ -3,9 +3,9 @@
 //! The clients themselves are in `frontend::ctl`. Some of them need a temporary node if none is running. This
 //! module provides it, either on a thread of this process or as a separate process (see `shared`).
 //!
-//! A temporary node has either the *user's identity*, which is the key that `warren run` would use, or a key
-//! for this one command. Commands with the user's identity that run at the same time use one *shared node*,
-//! since only one node can hold that key.
+//! A temporary node has either the user's identity, which is the key that `warren run` would use, or a key
+//! for this one command. Commands with the user's identity that run at the same time share one node, since
+//! only one node can hold that key.
 
 use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
 

@@ -12,7 +12,6 @@ use crate::{
         frontend::{
             display::View,
             json::{BadLine, Fields, Object, Reading, quote},
-            limits,
         },
     },
     base::model::spelling,
@@ -22,6 +21,13 @@ use crate::{
         settings::contacts,
     },
 };
+
+/// How long a pairing code is valid. No pairing waits longer.
+const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
+
+/// How long the side that was given a pairing code searches for the other side. Guessing the port of a NAT
+/// takes up to a minute.
+const PAIRING_SEARCH: Duration = Duration::from_secs(60);
 
 /// Builds the command from its JSON fields.
 pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
@@ -41,9 +47,9 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
         return Err(bad("these are too many permissions; grant further ones with 'warren allow'".into()));
     }
     let wait = match fields.number("wait")?.map(Duration::from_secs) {
-        None if code.is_some() => limits::PAIRING_SEARCH,
-        None => limits::PAIRING_CODE_AGE,
-        Some(wait) if !wait.is_zero() && wait <= limits::PAIRING_CODE_AGE => wait,
+        None if code.is_some() => PAIRING_SEARCH,
+        None => PAIRING_CODE_AGE,
+        Some(wait) if !wait.is_zero() && wait <= PAIRING_CODE_AGE => wait,
         Some(wait) => return Err(bad_wait(&wait.as_secs().to_string())),
     };
     let room = fields.room()?;
@@ -122,7 +128,7 @@ pub(in crate::app::frontend) fn command_line<'a>(
 }
 
 fn bad_wait(word: &str) -> BadLine {
-    let max_seconds = limits::PAIRING_CODE_AGE.as_secs();
+    let max_seconds = PAIRING_CODE_AGE.as_secs();
     bad(format!("a pairing cannot wait '{}' seconds; give 1 to {max_seconds}", quote(word)))
 }
 
@@ -145,12 +151,12 @@ mod tests {
     #[test]
     fn a_chat_takes_the_words_of_the_command_line() {
         let bare = wish("pair").expect("valid").expect("a wish");
-        assert_eq!((bare.code, bare.room, bare.wait), (None, None, limits::PAIRING_CODE_AGE));
+        assert_eq!((bare.code, bare.room, bare.wait), (None, None, PAIRING_CODE_AGE));
         let full = wish("pair k7qd m2xw --allow 22,files 9htf 4bnr --name pi --allow operator --room family");
         let full = full.expect("valid").expect("a wish");
         assert_eq!(full.code, "K7QD-M2XW-9HTF-4BNR".parse().ok());
         assert_eq!((full.name, full.room), ("pi".parse().ok(), "family".parse().ok()));
-        assert_eq!((full.permissions.len(), full.wait), (3, limits::PAIRING_SEARCH));
+        assert_eq!((full.permissions.len(), full.wait), (3, PAIRING_SEARCH));
         assert!(wish("pair --cancel").expect("valid").is_none());
     }
 

@@ -30,9 +30,16 @@ use crate::{
         terminal,
     },
     base::{delay::Delay, features, logs, mutex::Mutex},
-    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
+    engine::{api::Handle, limits::CONTROL_EVENT_BYTES, tunnels::limits::TUNNEL_CHANNELS},
     net::transport::readiness::Polled,
 };
+
+/// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each
+/// uses a file descriptor.
+const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
+
+/// How long a visitor is served.
+const CONTROL_VISIT: Duration = Duration::from_secs(10);
 
 /// How long a client waits for a place on a full node before it is refused. Calls come in bursts, and each
 /// frees its place as soon as it has upgraded.
@@ -101,9 +108,7 @@ impl Clients {
     fn poll(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(client)) = self.lines.poll_next_unpin(cx) {
             match client {
-                Some(client) if self.upgraded.len() < limits::CONTROL_UPGRADES => {
-                    self.upgraded.push(client.serve())
-                }
+                Some(client) if self.upgraded.len() < CONTROL_UPGRADES => self.upgraded.push(client.serve()),
                 Some(client) => {
                     let count = self.upgraded.len();
                     refuse(
@@ -155,7 +160,7 @@ impl Admission {
     /// Completes when a visitor's time is up and it has got no slot.
     async fn expired(&self) {
         if self.is_visitor() {
-            Delay::new(limits::CONTROL_VISIT).await;
+            Delay::new(CONTROL_VISIT).await;
         }
         if self.may_stay() {
             future::pending().await
@@ -251,8 +256,8 @@ pub(crate) async fn serve_client(stream: UnixStream, handle: Handle) {
     }
 }
 
-/// Serves an operator, which is a peer that may control this node remotely. An operator cannot upgrade, since
-/// it could then use this node's permissions at other nodes.
+/// Serves an operator. An operator cannot upgrade, since it could then use this node's permissions at other
+/// nodes.
 pub(in crate::app::frontend) async fn serve_operator(stream: UnixStream, handle: Handle) {
     serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
 }

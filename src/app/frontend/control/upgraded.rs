@@ -1,9 +1,7 @@
-//! Serves a client of the control socket after an [`Upgrade`], the request that turns its connection to
-//! another use.
+//! Serves a client of the control socket after an [`Upgrade`].
 //!
-//! Such a client no longer sends commands. It opens one channel (a byte stream to a service of a peer),
-//! forwards a port, offers a service to peers, or makes a single query. The client side is in `ctl::forward`,
-//! `ctl::requests` and `ctl::fleet`.
+//! Such a client no longer sends commands. It opens one channel, forwards a port, offers a service to peers,
+//! or makes a single query. The client side is in `ctl::forward`, `ctl::requests` and `ctl::fleet`.
 
 use std::{
     future::poll_fn,
@@ -39,6 +37,9 @@ pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, handle: Handle) {
     let serves_all_users = line.is_for_all_users();
     let socket = Arc::new(socket.into());
     let mut client = UpgradedClient { socket, handle, passes_sockets, serves_all_users, peer_alias: None };
+    if !features::EXEC.is_built && (line.is_any() || line.is_runner()) {
+        return client.answer(&Err(Refusal::NotBuilt(features::EXEC.noun)));
+    }
     let result = match line.upgrade().and_then(|upgrade| Ok((upgrade, line.namings()?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
@@ -65,11 +66,10 @@ struct PeerAlias {
 }
 
 impl UpgradedClient {
-    /// Carries out the upgrade. `namings` matter only for offering a service: they are the names that the
-    /// permitted callers have in private rooms, and on which their permissions depend.
+    /// Carries out the upgrade. `namings` matter only for offering a service.
     async fn run(&mut self, upgrade: Upgrade, namings: Vec<Naming>) -> Result<(), Refusal> {
         let command = match upgrade {
-            Upgrade::Open(peer, service) if self.passes_sockets && features::FORWARD.is_built => {
+            Upgrade::Open(peer, service) if self.passes_sockets => {
                 let peer = self.resolve(peer).await?;
                 return self.open(peer, service).await;
             }
@@ -82,9 +82,6 @@ impl UpgradedClient {
                     .await
                     .map(drop);
             }
-            Upgrade::Forward(..) if !features::FORWARD.is_built => {
-                return Err(Refusal::NotBuilt(features::FORWARD.noun));
-            }
             Upgrade::Serve(..) if !features::REQUESTS.is_built => {
                 return Err(Refusal::NotBuilt(features::REQUESTS.noun));
             }
@@ -94,7 +91,6 @@ impl UpgradedClient {
             }
             Upgrade::Serve(service, from) => return self.pass_calls(service, from, namings).await,
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
-            // The fleet is the set of nodes that `warren ctl --all` addresses.
             Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },
         };
         self.answer(&self.ask(command).await);

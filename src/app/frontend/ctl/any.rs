@@ -13,7 +13,7 @@ use std::{
 
 use tinyjson::JsonValue;
 
-use super::{CtlError, client::ControlClient, connect};
+use super::{CtlError, client::ControlClient, connect, version::Release};
 use crate::{
     app::frontend::{
         json::{Object, Reading, value::string},
@@ -64,6 +64,14 @@ pub(in crate::app::frontend) struct Held {
     pub(in crate::app::frontend) token: String,
     /// The node writes a line if the hold is lost, and releases the board when this side is closed.
     pub(in crate::app::frontend) node: BufReader<UnixStream>,
+}
+
+/// What a search does with the devices that it finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Claim,
+    Hold,
+    List,
 }
 
 impl Work {
@@ -118,7 +126,7 @@ impl Query {
         limit: Option<Duration>,
         on_wait: &mut dyn FnMut(&str),
     ) -> Result<Claimed, CtlError> {
-        let (client, answer) = self.search(Object::new(), limit, on_wait)?;
+        let (client, answer) = self.search(Goal::Claim, limit, on_wait)?;
         let began_at = Instant::now();
         let node_socket = client.socket_path();
         let mut node = client.into_stream()?.into_inner();
@@ -147,12 +155,7 @@ impl Query {
         limit: Option<Duration>,
         on_wait: &mut dyn FnMut(&str),
     ) -> Result<Held, CtlError> {
-        let (client, answer) = self.search(Object::new().flag("hold", true), limit, on_wait)?;
-        if !answer.has("hold") {
-            return Err(CtlError::Failed(
-                "the node that runs here cannot hold boards; restart it with this warren".into(),
-            ));
-        }
+        let (client, answer) = self.search(Goal::Hold, limit, on_wait)?;
         Ok(Held {
             name: answer.text("name").into(),
             token: answer.text("hold").into(),
@@ -166,20 +169,22 @@ impl Query {
         &self,
         on_wait: &mut dyn FnMut(&str),
     ) -> Result<JsonValue, CtlError> {
-        let (_, answer) = self.search(Object::new().flag("list", true), None, on_wait)?;
+        let (_, answer) = self.search(Goal::List, None, on_wait)?;
         Ok(answer)
     }
 
-    /// Sends the upgrade `any` with the further fields of `upgrade`, and waits for its last answer.
+    /// Sends the upgrade `any`, and waits for its last answer.
     fn search(
         &self,
-        upgrade: Object,
+        goal: Goal,
         limit: Option<Duration>,
         on_wait: &mut dyn FnMut(&str),
     ) -> Result<(ControlClient, JsonValue), CtlError> {
         let began = Instant::now();
-        let upgrade = upgrade
+        let upgrade = Object::new()
             .text("upgrade", "any")
+            .flag_if("hold", goal == Goal::Hold)
+            .flag_if("list", goal == Goal::List)
             .text("service", &self.service)
             .maybe("room", self.room.as_ref())
             .maybe("peer", self.device.as_ref())
@@ -188,7 +193,19 @@ impl Query {
             .array("tags", self.tags.iter().map(|tag| string(tag)))
             .array("except", self.except.iter().map(|peer| string(peer)));
         let mut client = connect(self.control.clone())?;
-        let mut answer = client.upgrade_to(upgrade).map_err(explain_old_node)?.value;
+        if goal == Goal::Hold || self.hold.is_some() {
+            client.require(Release::Current)?;
+        } else {
+            // Calls come in bursts, and should not hold a slot for a check. An old node refuses the upgrade.
+            client.skip_release_check();
+        }
+        let mut answer = match client.upgrade_to(upgrade) {
+            Err(CtlError::Refused(refusal)) if refusal.is("bad_value") => {
+                connect(self.control.clone())?.require(Release::Previous)?;
+                return Err(CtlError::Refused(refusal));
+            }
+            answer => answer?.value,
+        };
         while answer.has("waiting") {
             let awaited = answer.text("waiting");
             if limit.is_some_and(|limit| began.elapsed() >= limit) {
@@ -198,19 +215,9 @@ impl Query {
                 )));
             }
             on_wait(awaited);
-            answer = client.next_upgrade_answer()?.value;
+            answer = client.next_answer()?.value;
         }
         Ok((client, answer))
-    }
-}
-
-/// Replaces the refusal of a node that does not know an upgrade.
-pub(in crate::app::frontend) fn explain_old_node(error: CtlError) -> CtlError {
-    match error {
-        CtlError::Refused(refusal) if refusal.why.starts_with("'upgrade' is one of") => CtlError::Failed(
-            "the node that runs here has no exec; restart it with the full build of warren 0.6".into(),
-        ),
-        error => error,
     }
 }
 

@@ -22,7 +22,11 @@ use rustix::{
 use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
-use super::{CtlError, RefusedCommand, limits, throttling::ThrottlingWatch};
+use super::{
+    CtlError, RefusedCommand, limits,
+    throttling::ThrottlingWatch,
+    version::{self, Release},
+};
 use crate::{
     app::frontend::{
         json::{self, Object, Reading, Upgrade},
@@ -31,12 +35,19 @@ use crate::{
     },
     base::{
         limits::CONTROL_LOCK,
-        model::{PeerName, Room, spelling},
+        model::{
+            PeerName, Room,
+            limits::{MEMBERS, ROOMS},
+            spelling,
+        },
         signals::Signals,
         standard_streams::{print_error, waiting},
     },
     engine::{limits::TUNNEL_READ_BYTES, settings::Service},
 };
+
+/// Maximum length of a line from the node: enough for all rooms with all members, at 300 bytes per member.
+const CONTROL_LINE_BYTES: usize = ROOMS * MEMBERS * 300;
 
 /// Minimum time that a running node gets for its first answer, since a busy router may need a few seconds.
 const MIN_FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -75,6 +86,8 @@ pub(in crate::app::frontend) struct ControlClient {
     pub(super) answer_timeout: Duration,
     /// The remote peer that answers, after [`Self::open`] has connected this client to it.
     remote_peer: Option<String>,
+    /// The release of the node that answers, once it is known.
+    release: Option<Release>,
     /// Maximum length of a received line.
     pub(super) line_bytes: usize,
     /// If set, these signals interrupt [`Self::wait`] instead of terminating the process.
@@ -87,27 +100,6 @@ pub(in crate::app::frontend) struct ControlClient {
 pub(in crate::app::frontend) struct ReceivedLine {
     pub(in crate::app::frontend) line: String,
     pub(super) value: JsonValue,
-}
-
-/// The error that a peer has timed out while the local node works. It is wrapped in [`CtlError::Broken`],
-/// since that enum is part of a released interface and cannot get a new variant.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "{peer} has not answered within {time:?}: it is offline, out of reach or busy; --timeout waits longer"
-)]
-pub(super) struct PeerSilent {
-    peer: String,
-    time: Duration,
-}
-
-impl PeerSilent {
-    pub(super) fn is(error: &io::Error) -> bool {
-        error.get_ref().is_some_and(|inner| inner.is::<Self>())
-    }
-
-    fn into_error(self) -> CtlError {
-        CtlError::Broken(io::Error::other(self))
-    }
 }
 
 /// The condition that [`ControlClient::wait`] waits for.
@@ -138,7 +130,8 @@ impl ControlClient {
             quoted_room: None,
             answer_timeout: limits::CONTROL_TIMEOUT,
             remote_peer: None,
-            line_bytes: limits::CONTROL_LINE_BYTES,
+            release: None,
+            line_bytes: CONTROL_LINE_BYTES,
             signals: None,
             throttling_watch: None,
         }
@@ -190,20 +183,55 @@ impl ControlClient {
         self.ask_together(std::slice::from_ref(command))
     }
 
-    /// Sends a command like [`Self::ask`], but passes the events that arrive before its answer to `on_event`.
-    pub(super) fn ask_observing(
-        &mut self,
-        command: Object,
-        on_event: &mut dyn FnMut(ReceivedLine),
-    ) -> Result<ReceivedLine, CtlError> {
-        self.sent_commands += 1;
-        self.send_without_waiting(command.number("id", self.sent_commands))?;
-        self.answer_observing(self.sent_commands, Instant::now(), on_event)
+    /// Fails if the node is older than `oldest`, or does not answer. Only the first call asks the node.
+    pub(super) fn require(&mut self, oldest: Release) -> Result<(), CtlError> {
+        let release = match self.release {
+            Some(release) => release,
+            None => self.ask_release()?,
+        };
+        self.release = Some(release);
+        if release >= oldest {
+            return Ok(());
+        }
+        Err(self.remote_peer.clone().map_or(CtlError::OldNode, CtlError::OldPeer))
+    }
+
+    /// Lets a node of any release have the following commands.
+    pub(super) fn skip_release_check(&mut self) {
+        self.release = Some(Release::Current);
+    }
+
+    /// Only a current node states its version. The previous release is the first that has `ping`.
+    fn ask_release(&mut self) -> Result<Release, CtlError> {
+        if self.probe("whoami")?.has("version") {
+            return Ok(Release::Current);
+        }
+        // Without a peer, the node refuses this. The refusal has a `cmd` only if the node knows the command.
+        Ok(if self.probe("ping")?.has("cmd") { Release::Previous } else { Release::Unsupported })
+    }
+
+    /// Sends a command that has no effect, and returns the answer or the refusal. This does not count as the
+    /// first exchange, and uses up no ID, since `--json` prints the IDs of the user's commands.
+    fn probe(&mut self, name: &str) -> Result<JsonValue, CtlError> {
+        let path = self.reconnect_path.clone();
+        let id = self.sent_commands + 1;
+        let answer = self.exchange(&(Object::command(name).number("id", id).line() + "\n"), id);
+        self.reconnect_path = path;
+        self.may_have_delivered_message = false;
+        match answer {
+            Err(CtlError::Refused(refusal)) => Ok(refusal.answer()),
+            answer => Ok(answer?.value),
+        }
     }
 
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer
     /// to the first.
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
+        // A node that hangs would send a message when it recovers, long after the command has given up. The
+        // check also keeps messages from such a node.
+        if self.release != Some(Release::Current) && commands.iter().any(version::needs_check) {
+            self.require(Release::Previous)?;
+        }
         let mut lines = String::new();
         let first = self.sent_commands + 1;
         for command in commands {
@@ -228,7 +256,7 @@ impl ControlClient {
             .map_err(|e| connection_error(e, self.answer_timeout))
     }
 
-    /// Waits for the next answer to a command that [`Self::send_without_waiting`] has sent with the ID 0.
+    /// Waits for the next answer with the ID 0: to an upgrade, or to a command that was sent with that ID.
     pub(super) fn next_answer(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())
     }
@@ -238,8 +266,8 @@ impl ControlClient {
         self.upgrade_with(upgrade, &[], false)
     }
 
-    /// Returns the nodes of the fleet, which are the nodes that `--all` addresses. With `or_members`, the
-    /// members of all rooms are listed if no fleet is configured.
+    /// Returns the nodes of the fleet. With `or_members`, the members of all rooms are listed if no fleet is
+    /// configured.
     pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
         self.answer_timeout =
             FIRST_ANSWER_TIMEOUT.get().map_or(self.answer_timeout, |limit| self.answer_timeout.min(*limit));
@@ -252,22 +280,24 @@ impl ControlClient {
         let name = peer.to_string();
         let socket = self.socket_path();
         self.answer_timeout = time;
+        // The local node only carries the bytes. Commands on the channel go to the peer, whose release counts.
+        self.skip_release_check();
         match self.upgrade(&Upgrade::Open(peer, service)) {
             Err(CtlError::Broken(e))
                 if e.kind() == io::ErrorKind::TimedOut && socket.is_none_or(is_answering) =>
             {
-                Err(PeerSilent { peer: name, time }.into_error())
+                Err(CtlError::PeerSilent { peer: name, time })
             }
             Err(e) => Err(e),
             Ok(_) => {
                 self.remote_peer = Some(name);
+                self.release = None;
                 Ok(())
             }
         }
     }
 
-    /// Sends an upgrade, and passes `sockets` to the node if its answer has the field `sockets`. An older
-    /// node does not accept sockets, and omits that field.
+    /// Sends an upgrade, and passes `sockets` to the node after its answer.
     pub(super) fn upgrade_with(
         &mut self,
         upgrade: &Upgrade,
@@ -280,12 +310,12 @@ impl ControlClient {
             _ => "the node".into(),
         });
         let request = upgrade.object().flag_if("sockets", !sockets.is_empty());
-        let answer = self.exchange(&(request.flag_if("allUsers", is_for_all_users).line() + "\n"), 0)?;
-        if answer.value.has("sockets") {
+        let answer = self.upgrade_to(request.flag_if("allUsers", is_for_all_users))?;
+        if !sockets.is_empty() {
             passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
                 .map_err(|e| connection_error(e, self.answer_timeout))?;
             if let Upgrade::Open(..) = upgrade {
-                self.next_upgrade_answer()?;
+                self.next_answer()?;
             }
         }
         Ok(answer)
@@ -295,17 +325,13 @@ impl ControlClient {
     /// private rooms, each encoded as JSON. The permissions of those callers depend on these names.
     pub(super) fn serve(&mut self, upgrade: &Upgrade, namings: &[String]) -> Result<ReceivedLine, CtlError> {
         let _waiting = waiting(&"the node");
-        self.exchange(&(upgrade.object().array("namings", namings.iter().cloned()).line() + "\n"), 0)
+        self.upgrade_to(upgrade.object().array("namings", namings.iter().cloned()))
     }
 
-    /// Sends an upgrade that is no [`Upgrade`], and waits for its answer.
+    /// Sends an upgrade in its JSON form, and waits for its answer.
     pub(in crate::app::frontend) fn upgrade_to(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
+        self.require(Release::Previous)?;
         self.exchange(&(upgrade.line() + "\n"), 0)
-    }
-
-    /// Waits for a further answer to an upgrade.
-    pub(super) fn next_upgrade_answer(&mut self) -> Result<ReceivedLine, CtlError> {
-        self.answer(0, Instant::now())
     }
 
     /// Returns the connection after an upgrade, with its timeouts removed.
@@ -334,7 +360,7 @@ impl ControlClient {
         self.answer_timeout = answer_timeout;
         match (answer, &self.remote_peer) {
             (Err(CtlError::Broken(e)), Some(peer)) if e.kind() == io::ErrorKind::TimedOut => {
-                Err(PeerSilent { peer: peer.clone(), time: answer_timeout }.into_error())
+                Err(CtlError::PeerSilent { peer: peer.clone(), time: answer_timeout })
             }
             (answer, _) => answer,
         }
@@ -372,15 +398,6 @@ impl ControlClient {
     }
 
     fn answer(&mut self, id: u32, began: Instant) -> Result<ReceivedLine, CtlError> {
-        self.answer_observing(id, began, &mut drop)
-    }
-
-    fn answer_observing(
-        &mut self,
-        id: u32,
-        began: Instant,
-        on_event: &mut dyn FnMut(ReceivedLine),
-    ) -> Result<ReceivedLine, CtlError> {
         loop {
             let received = self.read(began)?.ok_or(CtlError::Gone)?;
             let is_answer = received.value.number("id") == Some(id.into());
@@ -390,7 +407,7 @@ impl ControlClient {
                     let why = received.value.text("message").into();
                     return Err(CtlError::Refused(RefusedCommand { why, line: Some(received.line) }));
                 }
-                _ => on_event(received),
+                _ => {}
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Resolves the name of a contact (a paired peer) or of a device in a private room, such as `ada/phone`, to
-//! its peer ID.
+//! Resolves the name of a contact, or of a device in a private room such as `ada/phone`, to its peer ID.
 //!
 //! `warren ssh` and `warren serve` need that before their actual work. Nicknames are not resolved here, since
 //! any peer can take one.

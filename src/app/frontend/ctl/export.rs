@@ -210,7 +210,7 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
     let _waiting = waiting(&"the node's answer");
     match client.ask(search) {
         Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(
-            "the node that runs cannot search or export; restart it with a newer or a full warren".into(),
+            "the node that runs cannot search or export; restart it with the full build".into(),
         )),
         answer => answer,
     }

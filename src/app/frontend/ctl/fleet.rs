@@ -20,6 +20,7 @@ use super::{
     print_progress,
     pubsub::parse_timeout,
     throttling::ThrottlingWatch,
+    version::{self, Release},
 };
 use crate::{
     app::{
@@ -39,6 +40,10 @@ use crate::{
     },
     engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
 };
+
+/// Default time that `warren ctl --all` waits for the nodes of a fleet. A dial through a relay takes ten
+/// round trips.
+const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Number of nodes that `--all` queries at once. It is half the number of tunnels that the node allows for a
 /// fleet, since the tunnels to absent nodes stay open a little longer than this client waits for them.
@@ -176,7 +181,8 @@ impl Addressee {
         let this = self.clone();
         let command_json = command_json.clone();
         let local_peer = nodes.first().map(|node| node.text("peerId").to_owned());
-        let time = self.answer_timeout.unwrap_or(limits::FLEET_TIMEOUT);
+        let time = self.answer_timeout.unwrap_or(FLEET_TIMEOUT);
+        let needs_current = version::needs_current(command);
         let ask = move |peer: String| {
             // The local node is asked without a tunnel. For the others, `is_all` only lowers the line limit.
             let is_remote = Some(&peer) != local_peer.as_ref();
@@ -186,7 +192,11 @@ impl Addressee {
                 answer_timeout: Some(time + limits::FLEET_GRACE),
                 ..this
             };
-            one_node.connect()?.ask(&command_json)
+            let mut client = one_node.connect()?;
+            if needs_current {
+                client.require(Release::Current)?;
+            }
+            client.ask(&command_json)
         };
         ask_each(nodes, time, ask, &|node, name, answer| {
             if json {

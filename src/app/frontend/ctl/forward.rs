@@ -28,6 +28,7 @@ use super::{
     own_node::{OwnNode, Start, open},
     print_progress,
     throttling::ThrottlingWatch,
+    version::Release,
 };
 use crate::{
     app::{
@@ -97,20 +98,6 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Replaces the error of a node before 0.6, which takes the services of [`LanService`] for invalid names.
-pub(super) fn explain_old_node(error: CtlError) -> CtlError {
-    match error {
-        CtlError::Refused(refusal)
-            if refusal.is("bad_value") && refusal.why.contains("name of a service") =>
-        {
-            CtlError::Failed(
-                "the node that runs is too old for this; restart it with warren 0.6 or later".into(),
-            )
-        }
-        error => error,
-    }
-}
-
 /// Forwards a local port until interrupted. With `--stdio`, forwards standard input and output until the
 /// connection closes.
 pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
@@ -122,21 +109,16 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let (mut client, is_temporary) = connect_to_node(start)?;
     let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), name, print_error);
     if args.stdio {
-        return join_stdio(client, &Upgrade::Open(peer, route.ends.service)).map_err(explain_old_node);
+        return join_stdio(client, &Upgrade::Open(peer, route.ends.service));
     }
     // Bind the port here, so that it stays bound while the node restarts. If this process may not bind it,
     // the node tries instead.
-    let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
+    let sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
     let upgrade = Upgrade::Forward(peer, route.ends.service.clone(), listen);
-    let answer = match client.upgrade_with(&upgrade, &sockets, args.all_users) {
-        // A node of 0.2 binds the port itself.
-        Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
-            sockets.clear();
-            client = connect_to_node(start)?.0;
-            client.upgrade_with(&upgrade, &sockets, args.all_users)
-        }
-        answer => answer.map_err(explain_old_node),
-    }?;
+    // The previous release lets every user of the machine use a proxy.
+    let oldest = if args.socks.is_some() && !args.all_users { Release::Current } else { Release::Previous };
+    client.require(oldest)?;
+    let answer = client.upgrade_with(&upgrade, &sockets, args.all_users)?;
     let id = answer.value.text("peerId");
     let listen = answer.value.text("listen");
     print_progress(&if args.json { answer.line } else { route.describe(listen, id) })?;
@@ -160,6 +142,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
                 // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
                     let mut client = connect_to_node(&|_| Err(String::new()))?.0;
+                    client.require(oldest)?;
                     client.upgrade_with(&upgrade, &sockets, args.all_users).map(|_| client)
                 };
                 client = reconnect(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
@@ -283,14 +266,8 @@ pub(super) fn node(
 fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError> {
     let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
     client.answer_timeout = limits::TUNNEL_ANSWER;
-    let node_took_socket =
-        client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))], false)?.value.has("sockets");
-    // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
-    let (mut channel, client) = if node_took_socket {
-        (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client))
-    } else {
-        (client.into_stream()?, None)
-    };
+    client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))], false)?;
+    let mut channel = BufReader::with_capacity(TUNNEL_READ_BYTES, ours);
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
     let upload = move || {
         let mut input = BufReader::with_capacity(TUNNEL_READ_BYTES, io::stdin());
@@ -300,7 +277,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     let uploaded = on_thread::begin(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node reports the reason below.
-        Err(e) if e.kind() == io::ErrorKind::ConnectionReset && node_took_socket => {}
+        Err(e) if e.kind() == io::ErrorKind::ConnectionReset => {}
         copied => copied.map_err(CtlError::Stdio)?,
     }
     // Close the output so that its reader sees the end, while the peer may still be reading. poll(2) returns
@@ -309,11 +286,9 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     while rustix::event::poll(&mut [PollFd::new(channel.get_ref(), PollFlags::empty())], None)
         == Err(Errno::INTR)
     {}
-    if let Some(mut client) = client {
-        // A slow peer may take a long time to receive the rest of the input.
-        client.answer_timeout = TUNNEL_PATIENCE * 2;
-        client.next_upgrade_answer().map_err(|e| CtlError::Failed(e.to_string()))?;
-    }
+    // A slow peer may take a long time to receive the rest of the input.
+    client.answer_timeout = TUNNEL_PATIENCE * 2;
+    client.next_answer().map_err(|e| CtlError::Failed(e.to_string()))?;
     match smol::future::block_on(timeout(GOODBYE, uploaded)) {
         Some(Ok(Ok(()))) => Ok(()),
         _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),

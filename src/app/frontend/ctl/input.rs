@@ -1,10 +1,16 @@
 //! Reads messages from standard input, one per line, for `warren pub` and `warren send`.
 
-use std::{fs::File, io, ops::Range, os::fd::AsFd, time::Instant};
+use std::{
+    fs::File,
+    io,
+    ops::Range,
+    os::fd::AsFd,
+    time::{Duration, Instant},
+};
 
 use rustix::event::{PollFd, PollFlags, Timespec};
 
-use super::{CtlError, escape, limits};
+use super::{CtlError, escape};
 use crate::{
     base::{
         limits::LINES_READ_BYTES,
@@ -13,6 +19,9 @@ use crate::{
     },
     engine::limits::LARGE_BYTES,
 };
+
+/// How long `warren pub` spends counting the unsent lines of its input, after it has found no receiver.
+const PUBLISH_COUNT: Duration = Duration::from_secs(1);
 
 /// A reader for the non-empty lines of standard input. It needs no allocation or system call per line.
 pub(super) struct InputLines {
@@ -100,7 +109,7 @@ impl InputLines {
     /// short, since some inputs never end.
     pub(super) fn count_rest(&mut self) -> (usize, bool) {
         let mut lines = 0;
-        let give_up = Instant::now() + limits::PUBLISH_COUNT;
+        let give_up = Instant::now() + PUBLISH_COUNT;
         // The input counts as paused after 100 ms without data.
         let pause = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
         while Instant::now() < give_up {

@@ -42,10 +42,9 @@ pub(super) fn send(
     let begin = Object::command("send_large").show("room", room).show("subject", &data.subject);
     let begin = begin.flag_if("queue", is_queued).flag_if("impatient", is_impatient);
     let mut answer = client.ask(&begin.flag("retain", data.is_retained).number("size", data.bytes.len()));
-    // The node is version 0.2, or was built without large payloads.
+    // The node was built without large payloads.
     if matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("bad_command")) {
-        let why =
-            "this node takes at most 16384 bytes in a message; restart it with a newer or a full warren";
+        let why = "this node takes at most 16384 bytes in a message; restart it with the full build";
         return Err(CtlError::Failed(why.into()));
     }
     // Extend the timeout. The node may wait until it has space for the payload, and later for a member to

@@ -36,7 +36,6 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     // A temporary node stops with this command, so always wait for the delivery in that case. The default is
     // the time that it may take to find the peer in BitTorrent's mainline DHT.
     let wait = wait.or(is_temporary.then_some(limits::TUNNEL_SEEK_TIMEOUT));
-    outcome::check_answering(&mut client)?;
     let sent = match client.ask(&command) {
         Ok(sent) => sent,
         Err(error) => {

@@ -33,7 +33,7 @@ pub(super) fn offer(client: &mut ControlClient, why: &str, when: Prompt) -> Resu
     }
     let command = Object::command("mainline");
     let state = match client.ask(&command) {
-        // The node is version 0.2, or a smaller build.
+        // The node was built without the DHT.
         Err(CtlError::Refused(_)) => return Ok(false),
         state => state?.value,
     };

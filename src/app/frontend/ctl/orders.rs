@@ -20,6 +20,7 @@ use super::{
     limits, listing, mail, mainline,
     outcome::{self, Outcome},
     ping, print, print_notes, recovery, send, session, transfers,
+    version::{self, Release},
 };
 use crate::{
     app::{
@@ -38,7 +39,7 @@ use crate::{
         model::{PeerName, Room},
         standard_streams::{print_error, waiting},
     },
-    engine::api::{Command, ContactCommand},
+    engine::api::Command,
 };
 
 /// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 leaves with the longest
@@ -97,7 +98,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_temporary) =
         job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
-    let command_json = prepare(name, &command, command_json, &mut client)?;
+    let command_json = prepare(&command, command_json, &mut client)?;
     let answer = ask(&job, &command, &command_json, &mut client);
     if is_temporary && json_name == "allow" && job.has("permission") && answer.is_ok() {
         print_error(
@@ -147,17 +148,26 @@ fn ask(
         let _waiting = waiting(&"the node's answer");
         match command {
             Command::History { .. } => listing::history(command_json, &mut |page| client.ask(page)),
+            Command::Status if job.node.is_local() => ask_status(client, command_json),
             _ => client.ask(command_json),
         }
     };
     // An incomplete removal also lists what it has ended.
     if let (Command::Remove { .. }, Err(CtlError::Refused(refusal))) = (command, &answer)
-        && let Some(incomplete) = refusal.line.as_deref().and_then(json::read)
         && !job.is_json
     {
-        print_notes(&incomplete);
+        print_notes(&refusal.answer());
     }
     answer
+}
+
+/// Asks for the status of the local node, and fails if that node needs a restart before it is of any use.
+fn ask_status(client: &mut ControlClient, command_json: &Object) -> Result<ReceivedLine, CtlError> {
+    let status = client.ask(command_json)?;
+    if !status.value.has("version") {
+        client.require(Release::Previous)?;
+    }
+    Ok(status)
 }
 
 /// Returns the name of the JSON command for the shell command `name`. Some options select another command
@@ -208,19 +218,16 @@ fn report_not_running(job: &Job<'_>, error: &CtlError) {
 
 /// Does the preparations that some commands need, and returns the JSON to send.
 fn prepare(
-    name: &str,
     command: &Command,
     mut command_json: Object,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
+    if version::needs_current(command) {
+        client.require(Release::Current)?;
+    }
     match command {
         Command::Join(room) => client.enable_room_warnings(room),
         Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
-        Command::Contact(ContactCommand::Allow(_, _, Some(_))) => check_expiry(client)?,
-        Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
-        // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
-        // wrapped.
-        Command::Accept(invitation) => command_json = Object::command("join").show("room", invitation),
         Command::History { .. } if features::HAS_LARGE => {
             command_json = command_json.flag("attachments", true)
         }
@@ -230,18 +237,6 @@ fn prepare(
         _ => {}
     }
     Ok(command_json)
-}
-
-/// Fails if the node is older than 0.6, and would give a permission with `--for` for ever. Only such a node
-/// accepts the probe, which grants nothing.
-fn check_expiry(client: &mut ControlClient) -> Result<(), CtlError> {
-    match client.ask(&Object::command("allow").text("validFor", "1s")) {
-        Ok(_) => Err(CtlError::Failed(
-            "the node that runs cannot let a permission expire; restart it with warren 0.6 or later".into(),
-        )),
-        Err(CtlError::Refused(_)) => Ok(()),
-        Err(error) => Err(error),
-    }
 }
 
 /// Offers to turn on the DHT that an invitation needs. With `--json`, no question is asked.
@@ -335,7 +330,6 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
                     print(&String::from_utf8_lossy(&text))?;
                 }
             }
-            // A `gap` reports messages that are missing and could not be fetched.
             "gap" if is_wanted && json => print(&line)?,
             "gap" if is_wanted => print_error(&display::gap(&value)),
             "lagged" if json => print(&line)?,

@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 
 use super::{CtlError, RefusedCommand, client::ControlClient};
-use crate::app::frontend::json::{self, Object, Reading};
+use crate::app::frontend::json::{self, Reading};
 
 /// The fate of a message whose command has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,13 +26,17 @@ impl Outcome {
     pub(super) fn of(error: &CtlError, client: &ControlClient) -> Self {
         match error {
             CtlError::Refused(refusal) => Outcome::of_refusal(refusal),
-            CtlError::Gone | CtlError::Broken(_) if client.may_have_delivered_message => Outcome::Unknown,
+            CtlError::Gone | CtlError::Broken(_) | CtlError::PeerSilent { .. }
+                if client.may_have_delivered_message =>
+            {
+                Outcome::Unknown
+            }
             _ => Outcome::Unsent,
         }
     }
 
     pub(super) fn of_refusal(refusal: &RefusedCommand) -> Self {
-        let Some(answer) = refusal.line.as_deref().and_then(json::read) else { return Outcome::Unsent };
+        let answer = refusal.answer();
         match answer.text("error") {
             "not_stored" => Outcome::Unstored,
             "undelivered" => Outcome::Partial,
@@ -69,18 +73,6 @@ pub(super) fn after_sending(error: CtlError) -> CtlError {
     match error {
         CtlError::Stdio(e) if e.kind() == ErrorKind::BrokenPipe => CtlError::Stdio(e),
         error => undelivered(format!("{error}; the message was sent")),
-    }
-}
-
-/// Fails unless the node answers. A node that hangs would send a message when it recovers, long after the
-/// command has given up, so it must not be given one.
-pub(super) fn check_answering(client: &mut ControlClient) -> Result<(), CtlError> {
-    let answer = client.ask(&Object::command("whoami"));
-    // `--json` prints the IDs of the user's commands, which count from 1.
-    client.sent_commands = 0;
-    match answer {
-        Ok(_) | Err(CtlError::Refused(_)) => Ok(()),
-        Err(error) => Err(error),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
         cli::Pair,
         frontend::{
             commands,
-            json::{self, Object, Reading},
+            json::{Object, Reading},
             mainline::TO_PAIR,
             text::one_line,
         },
@@ -75,13 +75,6 @@ fn command_json(args: &Pair) -> Result<Object, CtlError> {
 /// flag `founded` if the node has created the room for this pairing.
 fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
-    // An older node would silently ignore `--as`, and could not close the invitation afterwards.
-    super::check_names(&mut client, args.r#as.as_ref())?;
-    if args.room.is_some()
-        && let Err(older) = super::check_terms(&mut client, "close the invitation of a pairing")
-    {
-        print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
-    }
     let ReceivedLine { line, value: opened } = client.ask(&command_json(args)?)?;
     let new_room = if opened.has("founded") { args.room.as_ref() } else { None };
     if let Some(room) = new_room {
@@ -91,7 +84,6 @@ fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<b
         ));
     }
     let is_outcome = |event: &ReceivedLine| event.value.number("pairing") == opened.number("pairing");
-    let mut early_outcome = None;
     // `search_notice_at` is when to tell the user that the search for the other machine is still going on.
     let mut search_notice_at = None;
     match opened.text("code") {
@@ -99,23 +91,10 @@ fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<b
         // An answer without a code means that the user has typed the other machine's code here.
         "" => search_notice_at = Some(Instant::now() + limits::SILENT_WAIT),
         code => {
-            let node_options = if json::value::field(&opened, "options").is_some() {
-                opened.texts("options").into_iter().map(String::from).collect()
-            } else {
-                // The pairing may end before the node has answered.
-                options_of_older_node(&mut client, has_mainline, &mut |event| {
-                    if is_outcome(&event) {
-                        early_outcome.get_or_insert(event);
-                    }
-                })?
-            };
-            show_code(code, &options(args, node_options), opened.number("wait").unwrap_or_default())?;
+            show_code(code, &options(args, &opened), opened.number("wait").unwrap_or_default())?;
         }
     }
     let ReceivedLine { line, value: outcome } = loop {
-        if let Some(event) = early_outcome.take() {
-            break event;
-        }
         match client.next_event(io::stdout().as_fd(), search_notice_at)? {
             Some(event) if is_outcome(&event) => break event,
             Some(_) => {}
@@ -178,10 +157,10 @@ fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlErro
 
 /// Returns the options that the other machine needs: this command's `--bootstrap` addresses, which a running
 /// node dials without listing them, and then the options that the node reports.
-fn options(args: &Pair, node_options: Vec<String>) -> Vec<String> {
+fn options(args: &Pair, opened: &JsonValue) -> Vec<String> {
     let given = args.bootstrap.iter().filter_map(|word| bootstrap_option(&address(word.clone()).ok()?));
     let mut options = Vec::new();
-    for option in given.chain(node_options) {
+    for option in given.chain(opened.texts("options").into_iter().map(String::from)) {
         if !options.contains(&option) {
             options.push(option);
         }
@@ -189,26 +168,10 @@ fn options(args: &Pair, node_options: Vec<String>) -> Vec<String> {
     options
 }
 
-/// Derives the options from the node's status, since a node up to 0.5 does not report them in its answer to
-/// `pair`. `on_event` gets the events that arrive meanwhile.
-fn options_of_older_node(
-    client: &mut ControlClient,
-    has_mainline: bool,
-    on_event: &mut dyn FnMut(ReceivedLine),
-) -> Result<Vec<String>, CtlError> {
-    let status = client.ask_observing(Object::command("status"), on_event)?.value;
-    Ok(match relay_option(&status) {
-        Some(option) => vec![option],
-        None if has_mainline => vec!["--mainline".into()],
-        None => Vec::new(),
-    })
-}
-
-/// Returns the `--bootstrap` option for a configured host through which other networks can reach this node.
-fn relay_option(status: &JsonValue) -> Option<String> {
-    // `named` lists the hosts that the node's options set explicitly.
-    let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
-    hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?))
+/// Whether a node's status lists a configured host through which other networks can reach it.
+fn has_relay(status: &JsonValue) -> bool {
+    let mut hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
+    hosts.any(|host| host.text("addr").parse().is_ok_and(|addr| bootstrap_option(&addr).is_some()))
 }
 
 /// Decides whether to use the mainline DHT, and returns whether it is on.
@@ -228,7 +191,7 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
         client.ask(&command.text("state", "on"))?;
     }
     // With a relay, the other machine can find this one without the DHT.
-    let skips_offer = args.json || relay_option(&client.ask(&Object::command("status"))?.value).is_some();
+    let skips_offer = args.json || has_relay(&client.ask(&Object::command("status"))?.value);
     let prompt = if skips_offer { mainline::Prompt::Never } else { mainline::Prompt::IfUndecided };
     mainline::offer(client, TO_PAIR, prompt)
 }

@@ -1,7 +1,7 @@
 //! Implements `warren pub`, and has the argument parsing that it shares with `warren sub` and other commands.
 //!
 //! `pub` uses the running node, or else starts a temporary one. Lines of standard input are sent in batches
-//! with `send_messages`, several at a time while the node keeps up. A line that cannot be batched, or that
+//! with `send_lines`, several at a time while the node keeps up. A line that cannot be batched, or that
 //! has to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed. After
 //! a failure it reports which lines were not sent, and `outcome` decides the exit code.
 //!
@@ -53,7 +53,7 @@ use crate::{
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
-/// Maximum number of unanswered `send_messages` commands. With several in flight, the node need not wait for
+/// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for
 /// the next one, and they share a disk sync. The node reads this many even while nobody reads its answers.
 const MAX_COMMANDS_IN_FLIGHT: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
 
@@ -115,10 +115,8 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         last_handled_line: 0,
         unknown_lines: 0,
         has_large: false,
-        is_legacy_node: false,
         room_wait_timed_out: false,
         is_queued: args.queue,
-        can_chain: entered.has("queue") || entered.has("noQueue"),
         should_explain_wait: entered.has("noLeaf") && !entered.has("warning"),
         batch_sizes_in_flight: VecDeque::new(),
         max_in_flight: 1,
@@ -146,10 +144,9 @@ pub(super) fn end(mut client: ControlClient) {
 }
 
 /// Checks in the answer to `visit` that the node can queue messages. Its field `queue` says where the node
-/// queues them, and `noQueue` why it cannot. An older node sends neither, and would ignore `--queue`.
+/// queues them, and `noQueue` why it cannot.
 fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
     match (visit.text("queue"), visit.text("noQueue")) {
-        ("", "") => return Err(not_queued("the node is too old for --queue; restart it with this warren")),
         ("", why) => return Err(not_queued(why)),
         ("memory", _) => {
             print_error("the node queues in memory only; with --history its queue outlasts a restart")
@@ -203,16 +200,11 @@ struct Publisher {
     unknown_lines: usize,
     /// Whether a large payload was sent, which a neighbour may take minutes to fetch.
     has_large: bool,
-    /// Whether the node is version 0.2, which accepts only one line per command.
-    is_legacy_node: bool,
     /// Whether the private room was still waiting to reach a member when the time for the previous line ran
     /// out. With `--keep-going`, the next line then does not wait again.
     room_wait_timed_out: bool,
     /// Whether `--queue` was given, so that the node accepts messages even without a receiver.
     is_queued: bool,
-    /// Whether commands can be *chained*: several are in flight, and the node preserves their order. A node
-    /// of 0.3 does not. It is recognised by its answer to `visit`, which has neither `queue` nor `noQueue`.
-    can_chain: bool,
     /// Whether to explain once why a message has to wait. This is set if the node has leaves, but none of
     /// them receives the subject.
     should_explain_wait: bool,
@@ -363,7 +355,7 @@ impl Publisher {
         }
     }
 
-    /// Sends one `send_messages` command with as many of the unsent lines as fit. Returns whether it sent
+    /// Sends one `send_lines` command with as many of the unsent lines as fit. Returns whether it sent
     /// one.
     ///
     /// This function predicts how the node packs the lines into envelopes, so that a batch ends with a full
@@ -406,17 +398,17 @@ impl Publisher {
         }
         // While the node is busy with earlier commands, a small batch waits for more lines.
         let can_grow = lines_in_flight > 0 && full_envelope_lines == 0 && texts.len() < BATCH_MESSAGES;
-        let forbids_batches = self.is_retained || self.is_legacy_node;
-        if texts.len() < 2 || can_grow || forbids_batches {
+        if texts.len() < 2 || can_grow || self.is_retained {
             return Ok(false);
         }
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
+        // `chained`: the node sends nothing unless it has sent all of the previous batch.
         let command = command.flag_if("queue", self.is_queued).flag_if("chained", lines_in_flight > 0);
         // `impatient`: the node refuses at once if there is no receiver, and `send` then does the waiting.
         let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
         // `brief`: the answer has only the count of the sent lines (`sent`), and not their `messageIds`.
-        let command = command.flag_if("brief", self.can_chain && !self.is_json);
+        let command = command.flag_if("brief", !self.is_json);
         self.client.send_without_waiting(command.text("text", &texts.join("\n")).number("id", 0))?;
         self.batch_sizes_in_flight.push_back(texts.len());
         Ok(true)
@@ -456,9 +448,7 @@ impl Publisher {
         self.client.sent_commands += 1;
         let (answer, refusal) = match self.client.next_answer() {
             Ok(answer) => (answer.value, None),
-            Err(CtlError::Refused(refusal)) => {
-                (refusal.line.as_deref().and_then(json::read).unwrap_or(JsonValue::Null), Some(refusal))
-            }
+            Err(CtlError::Refused(refusal)) => (refusal.answer(), Some(refusal)),
             Err(e) => return Err(e),
         };
         // The answer has either the count or the IDs of the accepted lines.
@@ -481,7 +471,7 @@ impl Publisher {
         self.sent += accepted;
         let is_complete = accepted >= batch_size;
         let is_fast = is_complete && began.elapsed() < FAST_ANSWER;
-        self.max_in_flight = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
+        self.max_in_flight = if is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
         // The node sends no line of the commands that are chained to an incomplete one.
         let dropped = if is_complete { 0 } else { self.batch_sizes_in_flight.drain(..).count() };
         if self.is_json {
@@ -495,9 +485,8 @@ impl Publisher {
         }
         let Some(mut refusal) = refusal else { return Ok(is_counted) };
         let code = answer.text("error");
-        self.is_legacy_node = code == "bad_command";
-        // In these cases the first line is tried alone: `send` needs no batches, and waits for a receiver.
-        if self.is_legacy_node || code == "no_peers" || refusal.is_opening() {
+        // In these cases the first line is tried alone: `send` waits for a receiver.
+        if code == "no_peers" || refusal.is_opening() {
             return Ok(false);
         }
         let line =
@@ -532,8 +521,8 @@ impl Publisher {
         if self.is_json { print_json(answer).map_err(output_failure) } else { answer.map(drop) }
     }
 
-    /// Waits until the node's neighbours have all sent messages. With `--queue`, checks instead that the node
-    /// still has them.
+    /// Waits until the node's neighbours have received all messages. With `--queue`, checks instead that the
+    /// node still has them.
     fn confirm(&mut self) -> Result<(), CtlError> {
         // Nothing needs a check if no message was sent, or only one was queued: only later messages could
         // have pushed it out of the queue.
@@ -561,8 +550,6 @@ impl Publisher {
             answer = self.client.ask(&command);
         }
         match answer {
-            // An older node cannot confirm.
-            Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
             Err(e) => self.print_answer(Err(e)),
             Ok(_) => Ok(()),
         }

@@ -12,6 +12,7 @@ use super::{
     job::{Job, usage},
     limits, print,
     pubsub::seconds,
+    version::Release,
 };
 use crate::{
     app::frontend::{
@@ -45,10 +46,14 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
     }
     let is_script = !io::stderr().is_terminal();
     let command = Object::command("recovery_code").text("room", room).flag_if("repeatable", is_script);
-    let answer = match client.ask(&command) {
+    // The previous release would make the code, and then forget it.
+    let oldest = if is_script { Release::Current } else { Release::Previous };
+    let answer = match client.require(oldest).and_then(|()| client.ask(&command)) {
         // The room and the invitation exist, so the command has not failed.
-        Err(CtlError::Refused(refusal)) => {
-            print_error(&format!("'{room}' has no recovery code: {}", refusal.why));
+        Err(why @ (CtlError::Refused(_) | CtlError::OldNode)) => {
+            print_error(&format!(
+                "'{room}' has no recovery code until you run 'warren recovery-code {room}': {why}"
+            ));
             return Ok(());
         }
         answer => answer?.value,
@@ -105,7 +110,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     write_unredacted(&format!("the owners will be: {owners}\n"))?;
     if is_old_code {
         write_unredacted(
-            "this code is of warren 0.4, and cannot prove to a new machine that the roster is genuine; check that you \
+            "this code is of an older kind, and cannot prove to a new machine that the roster is genuine; check that you \
              know each member above, since all of them stay\n",
         )?;
         if !job.has("new_code") {

@@ -1,8 +1,8 @@
 //! Implements `warren serve`, which runs a command for each request of a peer, and its client `warren ask`.
 //!
-//! A channel (a byte stream between two peers) carries one request and one response. Each consists of a line
-//! with the length of the body in decimal, followed by the body. A response can be a line `error TEXT`
-//! instead. So a command never sees half a request, and a caller never sees half a response.
+//! A channel carries one request and one response. Each consists of a line with the length of the payload in
+//! decimal, followed by the payload. A response can be a line `error TEXT` instead. So a command never sees
+//! half a request, and a caller never sees half a response.
 
 use std::{
     fs::File,
@@ -29,7 +29,7 @@ use rustix::{
 use super::{
     CtlError,
     any::{self, Query},
-    client::{ControlClient, PeerSilent, limit_first_answer},
+    client::{ControlClient, limit_first_answer},
     connect,
     fleet::ask_each,
     forward::{node, reconnect},
@@ -66,6 +66,14 @@ use crate::{
     },
 };
 
+/// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a
+/// response.
+const REQUEST_JOBS: usize = 16;
+
+/// Default time that `warren serve` waits for a request and for its command. `warren ask` waits twice as
+/// long, since a request may be queued.
+const REQUEST_SECONDS: usize = 30;
+
 /// Sends one request, and prints the response.
 pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
     let is_any = args.any || !args.tag.is_empty() || args.room.is_some();
@@ -84,7 +92,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         }
     };
     let service = Service::named(name).map_err(CtlError::Usage)?;
-    let time = parse_timeout(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    let time = parse_timeout(args.timeout, 2 * REQUEST_SECONDS)?;
     limit_first_answer(Some(time));
     let mut request = Vec::new();
     if !io::stdin().is_terminal() {
@@ -183,7 +191,7 @@ fn exchange(
     let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), &peer.to_string(), print_error);
     client.open(peer, service, time).map_err(|e| match e {
         // Use exit code 1, as for a late response, since the local node works.
-        CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),
+        CtlError::PeerSilent { .. } => CtlError::Failed(e.to_string()),
         e => e,
     })?;
     let channel = client.into_stream()?;
@@ -210,7 +218,6 @@ impl Callers {
     fn resolve(args: &Serve) -> Result<Self, CtlError> {
         let mut callers = Callers::default();
         for word in &args.from {
-            // `holder` is the running node's description of the contact or device that has this name.
             let holder = match super::contacts::holder(args.control.clone(), word) {
                 Ok(holder) => holder,
                 // A peer ID works without the node's answer.
@@ -264,8 +271,8 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         )));
     }
     let callers = Callers::resolve(&args)?;
-    let jobs = parse_positive("jobs", args.jobs.clone(), limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
-    let time = parse_timeout(args.timeout.clone(), limits::REQUEST_SECONDS)?;
+    let jobs = parse_positive("jobs", args.jobs.clone(), REQUEST_JOBS, TUNNEL_CHANNELS)?;
+    let time = parse_timeout(args.timeout.clone(), REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
         let upgrade = Upgrade::Serve(service.clone(), callers.current_grantees(&args)?);
@@ -406,7 +413,7 @@ impl Deadline<'_> {
         }
     }
 
-    /// Reads a request or a response, and returns its body. `bytes` holds what was read already.
+    /// Reads a request or a response, and returns its payload. `bytes` holds what was read already.
     fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         loop {
             // The first line, a length or an error, has to end within `COMMAND_WORD_BYTES`.
@@ -417,8 +424,8 @@ impl Deadline<'_> {
                 let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");
                 let length =
                     line.parse().map_err(|_| io::Error::other(why.to_owned())).and_then(check_length)?;
-                if let Some(body) = bytes[end + 1..].get(..length) {
-                    return Ok(body.to_vec());
+                if let Some(payload) = bytes[end + 1..].get(..length) {
+                    return Ok(payload.to_vec());
                 }
             } else {
                 check_length(bytes.len())?;
@@ -467,8 +474,8 @@ impl Deadline<'_> {
 }
 
 /// Encodes a request or a response.
-fn encode_message(body: &[u8]) -> Vec<u8> {
-    [format!("{}\n", body.len()).as_bytes(), body].concat()
+fn encode_message(payload: &[u8]) -> Vec<u8> {
+    [format!("{}\n", payload.len()).as_bytes(), payload].concat()
 }
 
 fn check_length(length: usize) -> io::Result<usize> {

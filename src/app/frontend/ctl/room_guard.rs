@@ -125,10 +125,6 @@ fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError
     let sent_commands = client.sent_commands;
     client
         .ask(&Object::command("visit").show("room", room).flag("sendOnly", true).flag("privateOnly", true))?;
-    // A node up to 0.4 ignores `privateOnly`.
-    if !client.ask(&Object::command("whoami"))?.value.texts("privateRooms").contains(&room.as_str()) {
-        return Err(CtlError::Failed(Refusal::NoPublicRooms(room.clone()).to_string()));
-    }
     client.sent_commands = sent_commands;
     Ok(())
 }
@@ -259,8 +255,7 @@ fn open_running(control: Option<String>, own: OwnNode) -> Result<Option<ControlC
 fn is_private_at(client: &mut ControlClient, room: &Room) -> Result<Option<bool>, CtlError> {
     let me = client.ask(&Object::command("whoami"))?.value;
     let is_in = |list| me.texts(list).contains(&room.as_str());
-    // A node of 0.2 does not report which rooms are private.
-    Ok(is_in("rooms").then(|| is_in("privateRooms") || !me.has("privateRooms")))
+    Ok(is_in("rooms").then(|| is_in("privateRooms")))
 }
 
 impl Findings<'_> {

@@ -8,6 +8,7 @@ use super::{
     job::Job,
     outcome::{self, Outcome, Unstored},
     print_json, unless_closed,
+    version::Release,
 };
 use crate::{
     app::frontend::{commands::AnswerContext, json::Object},
@@ -18,7 +19,8 @@ use crate::{
 pub(super) fn run(job: &Job<'_>) -> Result<(), CtlError> {
     let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
     let mut client = job.node.connect()?;
-    outcome::check_answering(&mut client)?;
+    // A node that hangs is reported now, and not only when the input has a line.
+    client.require(Release::Previous)?;
     let mut sender = Sender { job, client, room, unstored: Unstored::default() };
     if job.has("text") {
         sender.send(&job.words("text").join(" ")).map_err(|(outcome, error)| outcome.explain(error))?;

@@ -71,8 +71,7 @@ impl Service {
     /// Detects which kind of service this user can have on this machine.
     pub(super) fn find(spawn: Spawn) -> Self {
         let exists = |path| Path::new(path).exists();
-        // Up to 0.5, `up` installed a user's service for root even if `install.sh` had set up the system
-        // service. If root has such a node, it stays in use.
+        // A node that root has set up as a user's service stays in use beside the service of `install.sh`.
         let has_own_node = || UserDirs::of_process().is_some_and(|dirs| dirs.config_file().exists());
         let is_installed_for_system = || exists(PACKAGED_PROGRAM) || (exists(LOCAL_UNIT) && !has_own_node());
         let kind = if exists("/sbin/procd") && exists(INIT_SCRIPT) {
@@ -183,19 +182,13 @@ impl Service {
         }
     }
 
-    /// Returns whether the running service has a program or variables that a new start would not give it.
+    /// Returns whether the running system service has options that a new start would not give it.
     pub(super) fn is_outdated(&self) -> Result<bool, CtlError> {
-        let pid = self.query(&["show", "--value", "--property=MainPID", "warren.service"])?;
-        let process = Path::new("/proc").join(pid.trim());
-        // Linux appends " (deleted)" if the program's file was removed or replaced, as by an upgrade. A node
-        // up to 0.5 does not report that itself.
-        if fs::read_link(process.join("exe")).is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"))
-        {
-            return Ok(true);
-        }
-        let (Kind::System, Ok(variables)) = (self.kind, fs::read(process.join("environ"))) else {
+        if self.kind != Kind::System {
             return Ok(false);
-        };
+        }
+        let pid = self.query(&["show", "--value", "--property=MainPID", "warren.service"])?;
+        let Ok(variables) = fs::read(format!("/proc/{}/environ", pid.trim())) else { return Ok(false) };
         let running_options = options_in(&String::from_utf8_lossy(&variables).replace('\0', "\n"));
         Ok(running_options != options_in(&read(SYSTEM_VARIABLES.as_ref())))
     }
@@ -260,8 +253,8 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// Writes the unit and its drop-in (a file that extends the unit), each only if its file differs. Returns
-    /// the paths of the written files.
+    /// Writes the unit and its drop-in, each only if its file differs. Returns the paths of the written
+    /// files.
     pub(super) fn write(&self, service: &Service) -> Result<Vec<PathBuf>, CtlError> {
         let Installation { unit, dirs, program } = self;
         let mut written = Vec::new();

@@ -98,7 +98,6 @@ fn moved_socket() -> Option<PathBuf> {
     }
     let files = UserDirs::of_process()?.node_files();
     let of_service = format!("/run/user/{}/warren/control", rustix::process::geteuid().as_raw());
-    // `kept.named` returns a path among the node's state files.
     let candidates = files.control.into_iter().chain([files.kept.named("control"), of_service.into()]);
     candidates.filter(|socket| socket.exists()).find(|socket| has_key(socket, &files.key))
 }

@@ -3,12 +3,9 @@
 //! The client enters the room with `visit`, and subscribes with `follow`, which can also replay earlier
 //! messages. The argument parsing is shared with `pubsub`.
 
-use std::{
-    io,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rustix::stdio::stdout;
+use rustix::{process::Signal, stdio::stdout};
 use tinyjson::JsonValue;
 
 use super::{
@@ -30,16 +27,16 @@ use crate::{
         },
     },
     base::{
-        base64, files,
+        base64,
         model::{
             Pattern, Room, Subject,
             cursor::saved::{ReadValue, ReadValues, SavedCursor},
             spelling,
         },
-        signals::Signals,
+        signals::{Signals, is_ignored},
         standard_streams::{Waiting, print_error, waiting, write},
     },
-    engine::api::{Start, limits::HISTORY_SHOWN_MOST},
+    engine::api::Start,
 };
 
 /// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).
@@ -155,15 +152,8 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    /// Enters the room with the command `visit`, and subscribes to it. Returns whether the node has accepted
-    /// `follow`, which a node of 0.2 lacks.
-    fn subscribe(
-        &mut self,
-        visit: Object,
-        start: Start,
-        starts_with_retained: bool,
-    ) -> Result<bool, CtlError> {
-        let needs_follow = !matches!(start, Start::Now) || self.file.is_some();
+    /// Enters the room with the command `visit`, and subscribes to it.
+    fn subscribe(&mut self, visit: Object, start: Start, starts_with_retained: bool) -> Result<(), CtlError> {
         self.client.enable_room_warnings(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
@@ -171,72 +161,38 @@ impl Subscriber {
         // output need an event per message, and so does a cursor, since it advances after each one.
         let joins_batches = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", starts_with_retained).flag_if("joined", joins_batches);
-        let wants_late = matches!(start, Start::WithLate(_));
         commands.push(with_start(self.with_filter(follow), &start));
         // Send `listen` last, since a publisher on this node may be waiting for a listener. With `live` off,
         // the node does not leave out its history events.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         // This is the answer to `follow`, the last command but one.
-        let answer = match self.client.answer_before(1) {
-            Ok(answer) => answer.value,
-            // The node is version 0.2: the package was upgraded, but the old service is still running.
-            Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => {
-                if needs_follow {
-                    let why = "the node is too old for --since and --cursor; restart it";
-                    return Err(CtlError::Failed(why.into()));
-                }
-                return Ok(false);
-            }
-            Err(e) => return Err(e),
-        };
-        if wants_late && !answer.has("late") {
-            return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
-        }
+        let answer = self.client.answer_before(1)?.value;
         if let Some(file) = &mut self.file {
             let cursor = answer.text("cursor").parse().map_err(|e| CtlError::Failed(format!("{e}")))?;
             file.begin(&SavedCursor { cursor, retained: self.read_values.clone() })?;
-            self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
+            // A signal must not kill the process between printing a message and recording its position.
+            let signals = Signals::stop(!is_ignored(Signal::HUP));
+            self.client.signals = Some(signals.map_err(|e| CtlError::Failed(e.to_string()))?);
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Subscribes and prints messages. With `starts_with_retained`, it begins with the retained messages,
     /// however old.
     fn run(&mut self, visit: Object, start: Start, starts_with_retained: bool) -> Result<(), CtlError> {
-        let is_following = self.subscribe(visit, start, starts_with_retained)?;
-        // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
-        let mut retained = JsonValue::Null;
-        if starts_with_retained
-            && !is_following
-            && let Some(pattern) = &self.pattern
-        {
-            let history = Object::command("history").show("room", &self.room).show("subject", pattern);
-            let history = history.number("limit", HISTORY_SHOWN_MOST).flag("retained", true);
-            retained = self.client.ask(&history)?.value;
-        }
-        let retained = retained.list("messages");
-        let mut should_continue = true;
-        for message in retained {
-            should_continue =
-                self.wants_more() && self.print(message, &message.stringify().unwrap_or_default())?;
-            if !should_continue {
+        self.subscribe(visit, start, starts_with_retained)?;
+        // The deadline does not apply until all retained messages have arrived.
+        let mut awaits_retained = starts_with_retained;
+        while self.wants_more() {
+            let deadline = if awaits_retained { None } else { self.deadline };
+            let Some(event) = self.backlog.next(&mut self.client, deadline)? else { break };
+            if matches!(event.value.text("event"), "retained_end" | "lagged") {
+                awaits_retained = false;
+            }
+            if !self.on_event(&event)? {
                 break;
             }
-        }
-        // The deadline does not apply until all retained messages have arrived.
-        let mut awaits_retained = starts_with_retained && is_following;
-        while should_continue && self.wants_more() {
-            let deadline = if awaits_retained { None } else { self.deadline };
-            should_continue = match self.backlog.next(&mut self.client, deadline)? {
-                Some(event) => {
-                    if matches!(event.value.text("event"), "retained_end" | "lagged") {
-                        awaits_retained = false;
-                    }
-                    self.on_event(&event, is_following, retained)?
-                }
-                None => false,
-            };
         }
         match (self.deadline, self.count) {
             (Some(deadline), Some(count)) if self.wants_more() && deadline <= Instant::now() => {
@@ -246,7 +202,7 @@ impl Subscriber {
         }
     }
 
-    /// Lets the node filter the messages. An older node ignores that, so [`Self::on_event`] filters them too.
+    /// Lets the node filter the messages.
     ///
     /// With a cursor file, the client gets all messages. The file then has the position of each one, so a
     /// later run is not told of a gap when messages of other subjects have expired.
@@ -262,28 +218,16 @@ impl Subscriber {
     }
 
     /// Handles an event from the node, and passes a selected message to [`Self::print`]. Returns whether to
-    /// continue. `is_following` is false for a node of 0.2, which lacks `follow`. `retained` holds the
-    /// retained messages that such a node has returned at the start, and that are printed already.
-    fn on_event(
-        &mut self,
-        event: &ReceivedLine,
-        is_following: bool,
-        retained: &[JsonValue],
-    ) -> Result<bool, CtlError> {
+    /// continue.
+    fn on_event(&mut self, event: &ReceivedLine) -> Result<bool, CtlError> {
         let ReceivedLine { line, value } = event;
         let position = value.text("position");
-        // Whether the event belongs to this subscription. An event from `follow` has a position, or is marked
-        // `unordered`. A node of 0.2 sends the events of all rooms, and marks earlier messages as `history`.
-        let is_ours = if is_following {
-            !position.is_empty() || value.has("unordered")
-        } else {
-            value.text("room") == self.room.as_str() && !value.has("history")
-        };
+        // The node also sends events that are no part of the subscription. Those have neither field.
+        let is_ours = !position.is_empty() || value.has("unordered");
         let is_selected = match &self.pattern {
             None => !value.has("subject"),
             Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
         };
-        let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
         let read_value = if is_ours && is_selected { self.read_value(value) } else { None };
         // When a cursor is resumed, the node sends all retained messages again, without positions.
         let is_repeated = position.is_empty()
@@ -291,13 +235,10 @@ impl Subscriber {
         if is_repeated {
             return Ok(true);
         }
-        let is_printed = || value.has("retain") && retained.iter().any(is_same);
         let should_continue = match value.text("event") {
             // `said` is a message that another client of this node has sent. `large` only refers to its
             // payload.
-            "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
-                self.print(value, line)?
-            }
+            "message" | "said" | "data" | "large" if is_ours && is_selected => self.print(value, line)?,
             "data" if is_ours && self.printed == 0 && std::mem::take(&mut self.may_suggest_pattern) => {
                 print_error(&one_line(&filter_hints::for_missing_pattern(&self.room, value.text("subject"))));
                 true
@@ -307,10 +248,6 @@ impl Subscriber {
             "gap" if is_ours => {
                 print_error(&display::gap(value));
                 true
-            }
-            // With `follow`, lagging only loses events other than the room's messages.
-            "lagged" if !is_following => {
-                return Err(CtlError::Lagged(value.number("missed").unwrap_or_default() as usize));
             }
             "stopped" => return Err(CtlError::Gone),
             _ => true,
@@ -446,13 +383,4 @@ fn with_start(follow: Object, start: &Start) -> Object {
         Start::Cursor(cursor) => follow.show("cursor", cursor),
         Start::WithLate(start) => with_start(follow.flag("late", true), start),
     }
-}
-
-/// Catches signals, so that the process is not killed between printing a message and recording its position.
-fn catch_signals() -> io::Result<Signals> {
-    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of `SigIgn`, the mask of ignored signals.
-    let status = files::system_text("/proc/self/status");
-    let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
-    let catches_hangup = ignored.unwrap_or(0) & 1 == 0;
-    Signals::stop(catches_hangup)
 }

@@ -24,12 +24,13 @@ use super::{
     client::{ControlClient, ReceivedLine},
     fleet::Need,
     job::Job,
-    limits, print_progress,
+    print_progress,
 };
 use crate::{
     app::frontend::{
         display::{self, count, transfer_state},
         json::{self, Object, Reading},
+        limits::LINE_BYTES,
         text,
     },
     base::{
@@ -51,6 +52,12 @@ use crate::{
         transfers::limits::{TRANSFER_REPORT, TRANSFER_STALL, TRANSFERS_PER_PEER},
     },
 };
+
+/// Number of a file's bytes in one `upload` command. In base64 they still fit into a line.
+const UPLOAD_BYTES: usize = 72 * 1024;
+
+// Base64 turns 3 bytes into 4, and 256 bytes are left for the rest of the command.
+const _: () = assert!(UPLOAD_BYTES / 3 * 4 + 256 < LINE_BYTES && FILE_NAME_BYTES <= u8::MAX as usize);
 
 /// Maximum size of a file that `send-file` bundles with others. Bundling saves the round trips of separate
 /// transfers, which matter little for a larger file.
@@ -211,8 +218,7 @@ impl Sender<'_> {
                 print_error(&skipped);
             }
             if !packer.exceptions.is_empty() {
-                // `exceptions` are the entries that could not be packed. A receiver of 0.3 refuses such a
-                // folder without saying which they are.
+                // `exceptions` are the entries that could not be packed.
                 let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
                 return Err(CtlError::Failed(why));
             }
@@ -243,7 +249,7 @@ impl Sender<'_> {
             None => command.flag("more", true),
         })?;
         let number = transfer_number(&answer);
-        let mut buffer = vec![0; limits::UPLOAD_BYTES];
+        let mut buffer = vec![0; UPLOAD_BYTES];
         while remaining_bytes != Some(0) {
             let read_limit = remaining_bytes.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
             let count = match source.read(&mut buffer[..read_limit]) {

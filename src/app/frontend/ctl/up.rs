@@ -30,6 +30,7 @@ use super::{
     limits, mainline, orders, pair_running_node, print_json, print_progress,
     service::{INIT_SCRIPT, Kind, Service, cannot_write, poll_until},
     sockets::{self, socket_for_state_dir},
+    version::Release,
 };
 use crate::{
     app::{
@@ -106,6 +107,8 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     });
     drop(wait);
     let mut client = ControlClient::connect(socket.clone())?;
+    // An old node that was started by hand may still run. Joining and pairing check it themselves.
+    client.skip_release_check();
     let status = client.ask(&Object::command("status"))?.value;
     check_identity(&status)?;
     if let Some(config) = &config {
@@ -216,8 +219,7 @@ fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
     })
 }
 
-/// Fails if the node has a temporary identity, which its status lists among its current problems (`faults`).
-/// Such a node would use up an invitation, and then forget it.
+/// Fails if the node has a temporary identity. It would use up an invitation, and then forget it.
 fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
     let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_IDENTITY_FAULT);
     fault.map_or(Ok(()), |fault| Err(CtlError::Failed(fault.text("message").into())))
@@ -319,8 +321,6 @@ impl Setup {
             _ if options.control.is_some() => None,
             _ if self.service.kind != Kind::None => self.service.socket(),
             ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
-            // `kept` has the paths of the node's state files, and `socket_for_state_dir` finds the socket
-            // that belongs to a state directory.
             _ => config.kept.as_ref().map(|kept| {
                 options
                     .state_dir
@@ -410,7 +410,8 @@ impl Setup {
             check_identity(&status).is_err()
                 || (service.kind != Kind::System && changes::has_other_key(&status, config))
         };
-        let needs_restart = if has_new_unit || has_wrong_key() {
+        let is_unsupported = matches!(client.require(Release::Previous), Err(CtlError::OldNode));
+        let needs_restart = if has_new_unit || is_unsupported || has_wrong_key() {
             true
         } else if has_manager {
             changes::has_fault(&status, REPLACED_PROGRAM_FAULT) || service.is_outdated()?

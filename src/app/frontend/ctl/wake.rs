@@ -1,12 +1,6 @@
 //! Implements `warren wake`, which has a router send a Wake-on-LAN packet into its network.
 
-use super::{
-    CtlError,
-    forward::{explain_old_node, node},
-    limits,
-    own_node::Start,
-    print_json, print_progress,
-};
+use super::{CtlError, forward::node, limits, own_node::Start, print_json, print_progress};
 use crate::{
     app::{cli::Wake, frontend::json::Upgrade},
     engine::settings::{Service, lan_service::LanService},
@@ -18,7 +12,7 @@ pub(crate) fn wake_device(args: Wake, start: Start<'_>) -> Result<(), CtlError> 
     let (mut client, _) = node(args.control, &args.bootstrap, start)?;
     // The router accepts the channel once it has sent the packet.
     client.answer_timeout = limits::TUNNEL_ANSWER;
-    let answer = client.upgrade(&Upgrade::Open(router, service)).map_err(explain_old_node);
+    let answer = client.upgrade(&Upgrade::Open(router, service));
     if args.json {
         return print_json(answer);
     }

@@ -103,7 +103,6 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
         row("mainline", dht(status));
     }
     row("rooms", or_none(status.texts("rooms").join(", ")));
-    // A node of version 0.2 does not send this field.
     if status.has("privateRooms") {
         let private = status.texts("privateRooms");
         let mut public = status.texts("rooms");
@@ -132,11 +131,11 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
         row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
         for room in status.list("histories") {
             row("history", history_extent(room));
-            if let Some(lines @ 1.0..) = room.number("queued") {
-                let plural = if lines > 1.0 { "s" } else { "" };
+            if let Some(queued @ 1.0..) = room.number("queued") {
+                let plural = if queued > 1.0 { "s" } else { "" };
                 row(
                     "queued",
-                    format!("{}: {lines} message{plural} that no other member has yet", room.text("room")),
+                    format!("{}: {queued} message{plural} that no other member has yet", room.text("room")),
                 );
             }
         }

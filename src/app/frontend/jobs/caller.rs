@@ -6,7 +6,7 @@ pub(super) mod notices;
 mod outputs;
 mod results;
 mod session;
-pub(super) mod signals;
+mod signals;
 mod terminal;
 mod upload;
 
@@ -159,7 +159,7 @@ impl Call {
                 Ending::Exited { exit, .. } if is_success(exit) => {}
                 Ending::OutputClosed => {}
                 // The user's interrupt is not the board's fault.
-                _ if signals::was_interrupted() => {}
+                _ if super::was_interrupted() => {}
                 _ => work.report_failure(),
             }
             if let Some(limit) = work.reached_limit()

@@ -2,7 +2,9 @@
 
 mod elf;
 
-use std::{fs::File, io, os::unix::fs::FileExt};
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
+
+use crate::base::files;
 
 /// The number of bytes at the start of a script in which Linux looks for the interpreter.
 const SHEBANG_BYTES: usize = 256;
@@ -23,6 +25,10 @@ pub(super) struct Executable {
 }
 
 impl Executable {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        Self::read(&files::open(path)?)
+    }
+
     /// Examines a file. Fails if it is neither an ELF program nor a script.
     pub(super) fn read(file: &File) -> io::Result<Self> {
         let mut start = [0; SHEBANG_BYTES];

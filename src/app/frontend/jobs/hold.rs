@@ -9,7 +9,7 @@ use std::{
     os::unix::process::ExitStatusExt,
     path,
     process::{Command, ExitStatus},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -18,8 +18,11 @@ use futures::{StreamExt, channel::oneshot};
 use rustix::process::{self, Pid, Signal};
 use smol::future::{self, block_on, or};
 
-use super::caller::{
-    FAILED, HOLD_VARIABLE, SIGNALLED, TIMED_OUT, board_query, no_thread, notices, report, wait_reporter,
+use super::{
+    WAS_INTERRUPTED,
+    caller::{
+        FAILED, HOLD_VARIABLE, SIGNALLED, TIMED_OUT, board_query, no_thread, notices, report, wait_reporter,
+    },
 };
 use crate::{
     app::{
@@ -34,10 +37,7 @@ use crate::{
             json::{self, Reading},
         },
     },
-    base::{
-        files::{self, os_text},
-        on_thread,
-    },
+    base::{files::os_text, on_thread, signals::is_ignored},
 };
 
 // The exit codes of a shell for a command that does not start.
@@ -51,8 +51,6 @@ const PASSED: [(Caught, Signal); 4] = [
     (Caught::Quit, Signal::QUIT),
     (Caught::Term, Signal::TERM),
 ];
-
-static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// The end of a hold before that of its command.
 struct Loss {
@@ -82,11 +80,6 @@ pub(crate) fn hold_board(args: Hold) -> Result<u8, CtlError> {
     Ok(pass_control(&mut command, args.control)
         .and_then(|()| run_held(command, &query, wait))
         .unwrap_or_else(report))
-}
-
-/// Whether this process has received SIGINT while its command ran.
-pub(super) fn was_interrupted() -> bool {
-    WAS_INTERRUPTED.load(Ordering::Relaxed)
 }
 
 /// Makes the command use the node that `--control` or `--state-dir` has chosen.
@@ -192,10 +185,7 @@ fn supervise(
 
 /// Catches the signals to pass on. One that is ignored, as under `nohup`, stays so for the command to inherit.
 fn catch_signals() -> io::Result<Signals> {
-    let status = files::system_text("/proc/self/status");
-    let ignored =
-        files::system_field(&status, "SigIgn:").and_then(|mask| u128::from_str_radix(mask, 16).ok());
-    let heeded = PASSED.iter().filter(|(_, signal)| ignored.unwrap_or(0) >> (signal.as_raw() - 1) & 1 == 0);
+    let heeded = PASSED.iter().filter(|(_, signal)| !is_ignored(*signal));
     Signals::new(heeded.map(|(caught, _)| *caught).collect::<Vec<_>>().as_slice())
 }
 

@@ -57,9 +57,7 @@ use crate::{
     app::{
         cli::Runner as Options,
         frontend::{
-            ctl::{
-                CtlError, any::explain_old_node, client::ControlClient, forward::reconnect, sockets::connect,
-            },
+            ctl::{CtlError, client::ControlClient, forward::reconnect, sockets::connect},
             json::Object,
             passing,
         },
@@ -120,7 +118,7 @@ pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
     let attach = |settings: &mut RunnerSettings| -> Result<ControlClient, CtlError> {
         let mut client = connect(options.control.clone())?;
         let upgrade = Object::new().text("upgrade", "runner").number("user", user);
-        *settings = RunnerSettings::parse(&client.upgrade_to(upgrade).map_err(explain_old_node)?.line);
+        *settings = RunnerSettings::parse(&client.upgrade_to(upgrade)?.line);
         Ok(client)
     };
     runner.workspace().map_err(|e| CtlError::Failed(e.to_string()))?;
@@ -336,11 +334,10 @@ fn clean_up_at_signal() -> io::Result<()> {
 }
 
 fn default_dir() -> Option<PathBuf> {
-    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|dir| dir.is_absolute());
     let base = if rustix::process::geteuid().is_root() {
         Some("/var/cache".into())
     } else {
-        variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))
+        super::user_cache_dir()
     };
-    variable("CACHE_DIRECTORY").or_else(|| Some(base?.join("warren-runner")))
+    super::dir_in_variable("CACHE_DIRECTORY").or_else(|| Some(base?.join("warren-runner")))
 }

@@ -21,6 +21,10 @@ use crate::{
     },
 };
 
+/// Maximum size of the metrics of one node of a fleet. A node with the maximum number of rooms needs less
+/// than half.
+const FLEET_METRICS_BYTES: usize = 512 * 1024;
+
 /// Responds to a request under `/fleet`. `path` is the rest of the requested path.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
     // With `true`, the members of all rooms count as the fleet unless `--fleet` is given.
@@ -60,7 +64,7 @@ async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
     let mut text = Vec::new();
     while let Ok(bytes) = input.bytes().await
         && !bytes.is_empty()
-        && text.len() < limits::FLEET_METRICS_BYTES
+        && text.len() < FLEET_METRICS_BYTES
     {
         text.extend_from_slice(&bytes);
     }

@@ -5,10 +5,13 @@
 //!
 //! Some output waits for a commit of the journal.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use super::{Uptime, gathering::Gathering, large::Download, packet, publication::Publication};
 use crate::app::frontend::limits;
+
+/// How long a new connection may take to send its CONNECT.
+const MQTT_CONNECT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Connection {
@@ -96,7 +99,7 @@ pub(super) struct Receipt {
 
 impl Connection {
     pub(super) fn new(ip: Option<IpAddr>, now: Uptime) -> Self {
-        let max_silence_ms = limits::MQTT_CONNECT.as_millis() as u32;
+        let max_silence_ms = MQTT_CONNECT.as_millis() as u32;
         Connection { ip, last_packet_at: now, max_silence_ms, ..Connection::default() }
     }
 

@@ -7,6 +7,9 @@ use mqttbytes_core::primitives::{self, Error};
 
 use crate::{app::frontend::limits, base::model::limits::SUBJECT_BYTES};
 
+/// Maximum size of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
+const MQTT_FILTERS_BYTES: usize = 64 * 1024;
+
 // The first byte of each packet type, with the flags that it must have (2.1.2). The flags of PUBLISH vary.
 pub(super) const CONNECT: u8 = 0x10;
 pub(super) const CONNACK: u8 = 0x20;
@@ -146,7 +149,7 @@ pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize, usize)>, 
         Err(_) => return Err(Reason::Malformed),
     };
     let max = match header.byte1 {
-        SUBSCRIBE | UNSUBSCRIBE => limits::MQTT_FILTERS_BYTES,
+        SUBSCRIBE | UNSUBSCRIBE => MQTT_FILTERS_BYTES,
         _ => limits::MQTT_PACKET_BYTES,
     };
     let length = header.frame_length();

@@ -11,6 +11,10 @@ use crate::{
     engine::settings::{AclLine, MqttUser},
 };
 
+/// Limit on the addresses that are blocked after a wrong password. While it is reached, all addresses that
+/// have never sent a right password are blocked.
+const MQTT_SUSPECTS: usize = 16;
+
 #[derive(Default)]
 pub(super) struct Users {
     /// The users of the password file. If there are none, all clients may connect.
@@ -41,7 +45,7 @@ impl Users {
     /// Whether a password from an address may be checked now. While too many addresses are blocked, only
     /// those that have given a right password may try.
     pub(super) fn may_try(&self, from: Option<IpAddr>) -> bool {
-        (self.blocked.len() < limits::MQTT_SUSPECTS || self.authenticated.contains(&from))
+        (self.blocked.len() < MQTT_SUSPECTS || self.authenticated.contains(&from))
             && !self.blocked.contains(&from)
     }
 

@@ -12,8 +12,7 @@ use crate::{
     engine::api::{EventReader, Handle},
 };
 
-/// Returns the path of the file of typed lines. `former` is where warren 0.2 kept that file. The real
-/// function renames the file; this build saves no typed lines, so it returns `former` unchanged.
+/// This build saves no typed lines, so it leaves their file where it is.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     former
 }

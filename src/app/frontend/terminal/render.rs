@@ -85,7 +85,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             format!("* the former text was: {}", printable(text))
         }
         Event::Problem(text) => format!("! {}", printable(text)),
-        // `Line` is a change among the user's messages that wait for delivery, which the line editor shows.
+        // The line editor shows changes of the outbox.
         Event::Outbox(_) | Event::Withdrawn(_) => return None,
         // These are for programs.
         Event::RoomTyping { .. }
@@ -98,7 +98,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     })
 }
 
-/// Formats the result of a pairing, which makes two nodes contacts.
+/// Formats the result of a pairing.
 fn format_pairing(outcome: &crate::engine::api::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
@@ -187,7 +187,7 @@ fn transfer(transfer: &Transfer, line: &str, style: Style<'_>) -> String {
     }
 }
 
-/// Formats an event about direct messages, which go to one peer instead of a room.
+/// Formats an event about direct messages.
 fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     match event {
         MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {

@@ -32,6 +32,13 @@ use crate::{
     engine::api::Handle,
 };
 
+/// Timeout for one write to a WebSocket, of some 32 kB or one long response. The connection of a browser that
+/// stalls for longer is closed.
+const WEB_WRITE: Duration = Duration::from_secs(60);
+
+/// How long the closing of a WebSocket may take.
+const WEB_CLOSE: Duration = Duration::from_secs(2);
+
 /// Serves one client until it disconnects or the node stops, and then releases `slot`, by which the server
 /// counts its open WebSockets. `early` has the bytes that were read past the handshake.
 pub(super) async fn serve(
@@ -58,7 +65,7 @@ pub(super) async fn serve(
     }
     handle.disconnected().await;
     // The close has a timeout, since the client may be gone, or may never read the close frame.
-    timeout(limits::WEB_CLOSE, socket.close(close_frame(&run))).await;
+    timeout(WEB_CLOSE, socket.close(close_frame(&run))).await;
     drop(slot);
 }
 
@@ -176,7 +183,7 @@ impl Sink for LineWriter<'_> {
         for line in lines.split_terminator('\n') {
             self.socket.frames().push(&super::wording::for_page(line))?;
         }
-        with_timeout(limits::WEB_WRITE, self.socket.flush()).await
+        with_timeout(WEB_WRITE, self.socket.flush()).await
     }
 }
 

@@ -27,15 +27,3 @@ def split_pattern(path: str) -> tuple[str, str]:
     if any(level != "+" and ("+" in level or "#" in level) for level in levels):
         raise InvalidArgumentError(f"'{path}' is invalid; use '+' only as a whole level, and '#' only as the last")
     return room, pattern
-
-
-def matches(pattern: str, subject: str) -> bool:
-    """Return whether the pattern selects the subject. `+` matches one level, and `#` all remaining levels."""
-    levels = iter(subject.split("/"))
-    for wanted in pattern.split("/"):
-        if wanted == "#":
-            return True
-        level = next(levels, None)
-        if level is None or wanted not in ("+", level):
-            return False
-    return next(levels, None) is None

@@ -4,7 +4,7 @@ import hashlib
 import numbers
 from collections.abc import Awaitable, Callable
 
-from ..errors import GapError, RefusedError
+from ..errors import GapError, RefusedError, WarrenError
 from ..models import Gap, Message
 from . import limits, protocol, subjects
 from .cursor import Cursor
@@ -113,6 +113,9 @@ class Subscription(Resource):
     def _handle(self, event: Json) -> Message | Gap | None:
         """Apply an event, and return what the application should get for it."""
         if event.get("cmd") == "follow":
+            if "filter" not in event:
+                self._link.disconnect()
+                raise WarrenError("the running node is too old for subscriptions; restart the node")
             self._node.note_privacy(self._room, event)
             self._cursor = Cursor(event["cursor"])
             self._is_following = True
@@ -139,8 +142,7 @@ class Subscription(Resource):
             key, word = _value_word(event)
             if self._read_values.get(key) == word or event["messageId"][:_SHORT_ID_CHARS] in self._read_values:
                 return False
-        # A node of 0.5 ignores the filter of `follow`.
-        return subjects.matches(self._pattern, event["subject"])
+        return True
 
     def _mark_read(self, event: Json, *, is_delivered: bool) -> None:
         if "position" in event:

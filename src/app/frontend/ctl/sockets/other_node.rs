@@ -13,8 +13,8 @@ use rustix::process::geteuid;
 
 use super::user_dirs::UserDirs;
 use crate::{
-    app::config::reload::ReadOptions,
-    base::{features, files, standard_streams::print_error},
+    app::{config::reload::ReadOptions, frontend::users::User},
+    base::{features, standard_streams::print_error},
     engine::settings::{
         Config, IdentitySource, Kept,
         name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
@@ -167,14 +167,14 @@ fn usual_key(config: &Config) -> Option<&Path> {
     }
 }
 
-/// Returns whether a node has contacts, rooms or a name to lose. `kept` has the paths of its state files.
+/// Returns whether a node has contacts, rooms or a name to lose.
 fn is_used(kept: &Kept) -> bool {
     kept.contacts().exists() || kept.named("remembered").exists() || kept.private_rooms.exists()
 }
 
 /// The user who runs this command as root through `sudo` or `doas`.
 struct SudoUser {
-    id: String,
+    id: u32,
     /// `None` for a user of a directory service, whom `/etc/passwd` does not list.
     home: Option<PathBuf>,
 }
@@ -185,12 +185,11 @@ impl SudoUser {
             return None;
         }
         let name = env::var("SUDO_USER").or_else(|_| env::var("DOAS_USER")).ok()?;
-        let users = files::system_text("/etc/passwd");
-        let entry = users.lines().find(|line| line.split(':').next() == Some(&name));
-        // An entry has the form `NAME:PASSWORD:UID:GID:COMMENT:HOME:SHELL`.
-        let field = |at| entry?.split(':').nth(at);
-        let id = field(2).map(String::from).or_else(|| env::var("SUDO_UID").ok())?;
-        (id != "0").then(|| SudoUser { id, home: field(5).map(PathBuf::from) })
+        let user = match User::named(&name) {
+            Some(user) => SudoUser { id: user.id, home: Some(user.home) },
+            None => SudoUser { id: env::var("SUDO_UID").ok()?.parse().ok()?, home: None },
+        };
+        (user.id != 0).then_some(user)
     }
 
     fn dirs(&self) -> Option<UserDirs> {

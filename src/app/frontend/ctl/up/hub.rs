@@ -1,6 +1,4 @@
 //! The last step of `warren up` for a leaf: waits until its hub has accepted or refused it.
-//!
-//! A leaf is a device that takes part in a room only through a link to one node, its hub.
 
 use std::time::Duration;
 
@@ -24,8 +22,7 @@ const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 /// Waits until this leaf has a link to its hub. Fails if the hub is not reached in time, or refuses.
 pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
     let devices = Object::command("devices").show("room", room);
-    // A running node of version 0.5 does not have the command.
-    if !features::LEAVES.is_built || client.ask(&devices).is_err() {
+    if !features::LEAVES.is_built {
         return Ok(());
     }
     let is_linked = |client: &mut ControlClient| {
@@ -47,8 +44,7 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
     refusal(client).map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
 }
 
-/// Returns why the leaf has no link although it has reached its hub. The node lists that reason among the
-/// `faults`, its current problems, in its status.
+/// Returns why the leaf has no link although it has reached its hub.
 fn refusal(client: &mut ControlClient) -> Option<String> {
     let status = client.ask(&Object::command("status")).ok()?.value;
     let mut faults = status.list("faults").iter();

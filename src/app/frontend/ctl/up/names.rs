@@ -12,8 +12,7 @@ use crate::{
     engine::settings::Kept,
 };
 
-/// Returns a line for the node's nickname, and one for each room in which it has another name. `kept` has the
-/// paths of the node's state files.
+/// Returns a line for the node's nickname, and one for each room in which it has another name.
 pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Result<Vec<String>, CtlError> {
     let me = client.ask(&Object::command("whoami"))?.value;
     let nick = me.text("nick");

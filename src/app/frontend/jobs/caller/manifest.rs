@@ -33,7 +33,7 @@ use crate::{
             },
         },
     },
-    base::files::{self, os_text},
+    base::files::os_text,
 };
 
 /// Time limit of an upload, unless `--wait` and `--timeout` together bound the call. It suffices for 200 MB at
@@ -125,7 +125,7 @@ fn add_programs(
 ) -> Result<Option<&'static str>, CtlError> {
     let mut libraries = Libraries::new(contents.current_dir());
     let path = contents.absolute(&os_text::decode(word));
-    let executable = files::open(&path).and_then(|file| Executable::read(&file)).map_err(|e| {
+    let executable = Executable::open(&path).map_err(|e| {
         let hint = match e.kind() {
             io::ErrorKind::NotFound => {
                 "; give the path of a program on this machine, or --shell for one of the board"
@@ -138,15 +138,18 @@ fn add_programs(
     if let Some(dir) = environment::scratch_dir(&path) {
         contents.add_empty_folder(&dir);
     }
-    let mut programs = vec![path];
+    let architecture = executable.architecture;
+    let mut programs = vec![(path, Some(executable))];
     for (name, path) in environment::crate_programs() {
         let path = contents.absolute(&path);
         job.path_variables.push(PathVariable { name, places: vec![bytes_of(&place_of(&path))] });
-        programs.push(path);
+        let executable = Executable::open(&path).ok();
+        programs.push((path, executable));
     }
-    for path in programs {
+    for (path, executable) in programs {
         let file = contents.add_program(&path).map_err(|e| cannot_send(&path, &e))?;
-        for library in libraries.needed_by(&file) {
+        let Some(executable) = executable else { continue };
+        for library in libraries.needed_by(&file, executable) {
             contents.add_library(&library).map_err(|e| cannot_send(&library, &e))?;
         }
     }
@@ -155,7 +158,7 @@ fn add_programs(
     for (name, path) in environment::paths() {
         job.path_variables.push(PathVariable { name, places: vec![bytes_of(&place_of(&path))] });
     }
-    Ok(executable.architecture)
+    Ok(architecture)
 }
 
 /// Adds a file or folder of `--send`.

@@ -3,7 +3,7 @@
 
 use std::{
     io,
-    sync::atomic::{AtomicBool, AtomicU8, Ordering},
+    sync::atomic::{AtomicU8, Ordering},
 };
 
 use futures::StreamExt;
@@ -13,19 +13,15 @@ use smol::future::block_on;
 
 use super::terminal;
 use crate::{
-    app::frontend::jobs::wire::{FrameWriter, Kind, SIGNALS},
-    base::{files, on_thread},
+    app::frontend::jobs::{
+        WAS_INTERRUPTED,
+        wire::{FrameWriter, Kind, SIGNALS},
+    },
+    base::{on_thread, signals::is_ignored},
 };
-
-/// Whether this process has received SIGINT during a job.
-static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// The number of the signal that has made this process abandon its job, or 0.
 static ABANDONING_SIGNAL: AtomicU8 = AtomicU8::new(0);
-
-pub(crate) fn was_interrupted() -> bool {
-    WAS_INTERRUPTED.load(Ordering::Relaxed)
-}
 
 pub(super) fn abandoning_signal() -> Option<u8> {
     Some(ABANDONING_SIGNAL.load(Ordering::Relaxed)).filter(|number| *number != 0)
@@ -33,11 +29,8 @@ pub(super) fn abandoning_signal() -> Option<u8> {
 
 /// Starts to send this process's signals to the program.
 pub(super) fn forward(writer: FrameWriter) -> io::Result<()> {
-    // `nohup` has the process ignore SIGHUP, which is the lowest bit of this mask and the first of `SIGNALS`.
-    let status = files::system_text("/proc/self/status");
-    let last_digit =
-        files::system_field(&status, "SigIgn:").and_then(|mask| mask.chars().next_back()?.to_digit(16));
-    let caught = &SIGNALS[last_digit.unwrap_or(0) as usize & 1..];
+    // SIGHUP, the first of `SIGNALS`, stays ignored under `nohup`.
+    let caught = &SIGNALS[usize::from(is_ignored(Signal::HUP))..];
     let mut numbers: Vec<_> = caught.iter().map(|(_, signal, _)| *signal).collect();
     numbers.push(async_signal::Signal::Winch);
     let mut signals = async_signal::Signals::new(numbers.as_slice())?;

@@ -1,6 +1,6 @@
-//! Looks up the user that jobs run as. A static program has no name service, so this reads the files in `/etc`.
+//! Looks up the user that jobs run as.
 
-use crate::base::files;
+use crate::{app::frontend::users::User, base::files};
 
 /// The user and the group `nobody`, which Linux reserves.
 const NOBODY: u32 = 65534;
@@ -26,14 +26,15 @@ pub(super) struct Account {
 impl Account {
     /// Finds a user by name or number.
     pub(super) fn find(word: &str) -> Result<Self, String> {
-        let account =
-            Self::parse(word, &files::system_text("/etc/passwd"), &files::system_text("/etc/group"));
-        match account {
+        match User::named(word).or_else(|| User::with_id(word.parse().ok()?)) {
             None => Err(format!("--user '{word}' is not in /etc/passwd; create that user first")),
             Some(_) if !rustix::process::geteuid().is_root() => {
                 Err(format!("--user '{word}' needs root; use sudo"))
             }
-            Some(account) => Ok(account),
+            Some(User { name, id, group, .. }) => {
+                let groups = groups_of(&name, &files::system_text("/etc/group"));
+                Ok(Account { name, user: id, group, groups })
+            }
         }
     }
 
@@ -53,30 +54,20 @@ impl Account {
         }
         Some(Account { name: "nobody".into(), user: NOBODY, group: NOBODY, groups })
     }
-
-    fn parse(word: &str, users: &str, groups: &str) -> Option<Self> {
-        let mut account = users.lines().find_map(|line| {
-            let [name, _, user, group] = fields(line)?;
-            if word != name && word != user {
-                return None;
-            }
-            Some(Account {
-                name: name.into(),
-                user: user.parse().ok()?,
-                group: group.parse().ok()?,
-                groups: Vec::new(),
-            })
-        })?;
-        for [_, _, group, members] in groups.lines().filter_map(fields) {
-            if members.split(',').any(|member| member == account.name) {
-                account.groups.extend(group.parse::<u32>());
-            }
-        }
-        Some(account)
-    }
 }
 
-/// Returns the first four fields of a line.
+/// Returns the groups that list a user as a member. `groups` is the text of `/etc/group`.
+fn groups_of(user: &str, groups: &str) -> Vec<u32> {
+    let mut found = Vec::new();
+    for [_, _, group, members] in groups.lines().filter_map(fields) {
+        if members.split(',').any(|member| member == user) {
+            found.extend(group.parse::<u32>());
+        }
+    }
+    found
+}
+
+/// Splits a line of `/etc/group`, which has the form `NAME:PASSWORD:GID:MEMBERS`.
 fn fields(line: &str) -> Option<[&str; 4]> {
     let mut fields = line.split(':');
     Some([fields.next()?, fields.next()?, fields.next()?, fields.next()?])
@@ -88,11 +79,7 @@ mod tests {
 
     #[test]
     fn a_user_has_its_own_groups_and_no_others() {
-        let users = "root:x:0:0::/:/bin/sh\nbroken\njobs:x:990:991::/:/bin/false\n";
         let groups = "sudo:x:27:jobsite\ngpio:x:997:pi,jobs\njobs:x:991:\n";
-        let expected = Some(Account { name: "jobs".into(), user: 990, group: 991, groups: vec![997] });
-        assert_eq!(Account::parse("jobs", users, groups), expected);
-        assert_eq!(Account::parse("990", users, groups), expected);
-        assert_eq!(Account::parse("job", users, groups), None);
+        assert_eq!(groups_of("jobs", groups), [997]);
     }
 }

@@ -53,6 +53,11 @@ pub(super) fn describe(
     variables.insert("WARREN_PEER".into(), peer.into());
     variables.insert(JOB_VARIABLE.into(), work_dir.clone());
     let user = account.map_or(geteuid().as_raw(), |account| account.user);
+    let covered = if settings.is_unconfined {
+        Vec::new()
+    } else {
+        view::covered_paths(&secrets(dir, user, settings), user)
+    };
     Launch {
         program,
         arguments: job.arguments.clone(),
@@ -61,10 +66,7 @@ pub(super) fn describe(
         account: account.cloned(),
         has_terminal: job.terminal.is_some(),
         is_confined: !settings.is_unconfined,
-        covered: view::covered_paths(&secrets(dir, user, settings), user)
-            .iter()
-            .map(|path| bytes_of(path))
-            .collect(),
+        covered: covered.iter().map(|path| bytes_of(path)).collect(),
     }
 }
 

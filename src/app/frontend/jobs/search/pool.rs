@@ -452,7 +452,7 @@ mod tests {
         let expected = [
             "pi0 runs no jobs",
             "pi1 has no tag armv7, only: mips",
-            "pi2 runs a warren before 0.6",
+            "pi2 runs a warren that is too old",
             "pi3 is offline",
         ];
         assert!(expected.iter().all(|line| why.contains(line)), "{why}");

@@ -3,6 +3,8 @@
 //!
 //! In the broker's table, a session with an empty name is free.
 
+use std::time::Duration;
+
 use super::{Broker, RoomState};
 use crate::{
     app::frontend::{
@@ -19,6 +21,16 @@ use crate::{
         settings::{AclLine, MqttUser},
     },
 };
+
+/// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.
+const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
+
+/// How long a CONNECT waits for the pending packets of the connection that it takes over. It is longer than a
+/// subscriber can hold them up.
+const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
+
+/// Maximum length of a client identifier. The specification requires at least 23 bytes.
+const MQTT_NAME_BYTES: usize = 256;
 
 // Connect flags (3.1.2.3).
 const RESERVED: u8 = 0x01;
@@ -72,7 +84,7 @@ impl<'a> Connect<'a> {
             return Err(Reason::Malformed);
         }
         let needs_name = is_v31 || !is_v5 && flags & CLEAN == 0;
-        if connect.name.len() > limits::MQTT_NAME_BYTES || connect.name.is_empty() && needs_name {
+        if connect.name.len() > MQTT_NAME_BYTES || connect.name.is_empty() && needs_name {
             return Err(Reason::ClientId);
         }
         Ok(connect)
@@ -161,7 +173,7 @@ impl Broker {
         if self.room_state != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
-        connection.is_paused = self.now < connection.last_packet_at.after(limits::MQTT_TAKEOVER)
+        connection.is_paused = self.now < connection.last_packet_at.after(MQTT_TAKEOVER)
             && self.sessions.iter().any(|other| other.has_input_backlog && other.client_id == name);
         if connection.is_paused {
             return Ok(());
@@ -204,7 +216,7 @@ impl Broker {
         session.device = device;
         // The journal, in which sessions survive a crash, has to store these fields again.
         session.journal_state.is_head_changed = true;
-        session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
+        session.expiry = expiry.min(MQTT_SESSION_SECONDS);
 
         let client_limit = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
         connection.slot = Some(slot);
@@ -239,7 +251,7 @@ impl Broker {
         if session.expiry == 0 && expiry > 0 || !body.0.is_empty() {
             return Err(Reason::Protocol);
         }
-        session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
+        session.expiry = expiry.min(MQTT_SESSION_SECONDS);
         // Only a normal disconnection, reason code 0, discards the will.
         if code == 0 {
             session.will = None;
@@ -331,8 +343,8 @@ fn write_connack(
             (max_payload_bytes + limits::MQTT_PACKET_BYTES) as u32,
         );
         write_property(&mut properties, packet::SHARED_AVAILABLE, 1, 0);
-        if expiry > limits::MQTT_SESSION_SECONDS {
-            write_property(&mut properties, packet::SESSION_EXPIRY, 4, limits::MQTT_SESSION_SECONDS);
+        if expiry > MQTT_SESSION_SECONDS {
+            write_property(&mut properties, packet::SESSION_EXPIRY, 4, MQTT_SESSION_SECONDS);
         }
         if let Some(name) = assigned_id {
             write_property(&mut properties, packet::ASSIGNED_ID, 2, name.len() as u32);

@@ -24,6 +24,17 @@ use crate::{
     engine::rooms::series::{BATCH, Value},
 };
 
+/// Size limit of one session's subscriptions. It allows some 3,000, since a large Home Assistant has one for
+/// each entity.
+const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
+
+/// Size limit of the subscriptions of all sessions. Beyond it, a session may still use its equal share.
+const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
+
+/// Maximum number of filters with a wildcard in one session, and in one packet. Every message is compared
+/// with each of them.
+const MQTT_WILDCARDS: usize = 256;
+
 /// Lets the limits on subscriptions grow with the memory budget for retained messages. One session may use
 /// `max(MQTT_SUBSCRIPTION_BYTES, budget / 8)` bytes, and all sessions together
 /// `max(MQTT_SUBSCRIPTION_BYTES_ALL, 2 * budget / 8)`.
@@ -141,7 +152,7 @@ impl Broker {
                 let options = read_subscription_options(&mut body, connection)?;
                 wildcards += usize::from(packet::has_wildcard(filter));
                 let code = match filter.parse() {
-                    _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
+                    _ if wildcards > MQTT_WILDCARDS => return Err(Reason::Quota),
                     _ if filter.starts_with("$share/") => NOT_SHARED,
                     _ if !self.sessions[slot].queue.permissions.may_subscribe(filter) => FAILURE,
                     Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
@@ -186,10 +197,10 @@ impl Broker {
         let share = self.retained.budget / SUBSCRIPTION_BUDGET_DIVISOR;
         // Once all sessions together have reached their limit, each may use only an equal part of the fixed
         // total.
-        let max_session_bytes = if total_bytes < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
-            limits::MQTT_SUBSCRIPTION_BYTES.max(share)
+        let max_session_bytes = if total_bytes < MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+            MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {
-            limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
+            MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
         };
         if new.matches_statistics() {
             self.update_statistics();
@@ -200,7 +211,7 @@ impl Broker {
         session.journal_state.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         let exceeds_quota = session.subscriptions.bytes > max_session_bytes
-            || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS;
+            || session.subscriptions.wildcards() > MQTT_WILDCARDS;
         if is_new && exceeds_quota {
             return Err(Reason::Quota);
         }

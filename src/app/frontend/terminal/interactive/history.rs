@@ -23,6 +23,9 @@ use crate::{
     engine::api::{Event, Handle, Item},
 };
 
+/// Size to which the line editor's history file is limited when it is loaded.
+const EDITOR_BYTES: usize = 64 * 1024;
+
 /// A queue with a thread that runs the file operations. The node's own thread serves the terminals, and must
 /// not block on a hanging disk.
 static ERRANDS: LazyLock<Arc<Errands>> = LazyLock::new(|| Errands::new(DISK_PATIENCE));
@@ -121,7 +124,7 @@ impl LineHistory {
     fn read(path: &Path) -> Option<Vec<String>> {
         let mut file = files::open(path).ok()?;
         let size = file.metadata().ok()?.len();
-        let limit = limits::EDITOR_BYTES as u64;
+        let limit = EDITOR_BYTES as u64;
         file.seek(SeekFrom::Start(size.saturating_sub(limit))).ok()?;
         let mut bytes = Vec::new();
         file.take(limit).read_to_end(&mut bytes).ok()?;
@@ -191,7 +194,7 @@ mod tests {
         let (history, lines) = LineHistory::load(Some(path.clone()));
         assert!(lines.is_empty());
         let long = "x".repeat(1000);
-        for number in 0..limits::EDITOR_BYTES / 1000 + 10 {
+        for number in 0..EDITOR_BYTES / 1000 + 10 {
             history.append(&format!("{number} {long}"));
         }
         history.append("last");
@@ -200,7 +203,7 @@ mod tests {
         let (_, lines) = LineHistory::load(Some(path.clone()));
         assert_eq!(lines.last().map(String::as_str), Some("last"));
         assert!(lines.len() > 10 && lines.iter().rev().skip(1).all(|line| line.ends_with(&long)));
-        assert!(fs::metadata(&path).expect("there").len() <= limits::EDITOR_BYTES as u64);
+        assert!(fs::metadata(&path).expect("there").len() <= EDITOR_BYTES as u64);
     }
 
     #[test]

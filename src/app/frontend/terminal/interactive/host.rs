@@ -111,9 +111,8 @@ async fn join_requested_rooms(hello: &JsonValue, node: &Handle) -> Result<Option
     Ok(first)
 }
 
-/// Whether a room is the lobby (the default public room) and the node's first room. A terminal does not
-/// select that room on its own, since it would then name the lobby with each line, and rejoin it after a
-/// restart of the node.
+/// Whether a room is the lobby and the node's first room. A terminal does not select that room on its own,
+/// since it would then name the lobby with each line, and rejoin it after a restart of the node.
 fn is_implicit_lobby(room: &Room, node: &Handle) -> bool {
     // `room(None)` returns the first room, and `false` means that it is not private.
     is_lobby(room) && node.room(None) == Some((room.clone(), false))
@@ -134,8 +133,8 @@ async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::
 }
 
 impl Host<'_> {
-    /// Shows what the node's own terminal would have shown by now: history, members, the outbox (the user's
-    /// messages that no other member has yet), offered files and unread messages.
+    /// Shows what the node's own terminal would have shown by now: history, members, the outbox, offered
+    /// files and unread messages.
     ///
     /// If no room is selected yet, selects one. It prefers a private room, and then the room in which the
     /// user has written last.

@@ -4,9 +4,12 @@
 use libp2p::PeerId;
 
 use crate::{
-    app::frontend::{commands::chat, limits, text},
+    app::frontend::{commands::chat, text},
     base::model::{Nick, Room, limits::ROOMS},
 };
+
+/// Number of recently seen nicknames that the line editor offers as completions.
+const COMPLETED_NICKS: usize = 64;
 
 /// The rooms and the members that a chat has seen.
 #[derive(Default)]
@@ -44,7 +47,7 @@ impl Words {
         }
         self.is_changed = true;
         self.nicks.retain(|(other, _)| other != peer);
-        self.nicks.truncate(limits::COMPLETED_NICKS - 1);
+        self.nicks.truncate(COMPLETED_NICKS - 1);
         self.nicks.insert(0, (*peer, nick.clone()));
     }
 

@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeMap,
-    env,
     fs::{self, Metadata},
     io,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
@@ -17,7 +16,10 @@ use std::{
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use crate::{
-    app::frontend::jobs::wire::{self, JOB_FILES},
+    app::frontend::jobs::{
+        user_cache_dir,
+        wire::{self, JOB_FILES},
+    },
     base::files,
 };
 
@@ -99,8 +101,7 @@ impl Hashes {
 
 /// Returns the caller's own folder in the user's cache directory.
 pub(super) fn cache_dir() -> Option<PathBuf> {
-    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|dir| dir.is_absolute());
-    Some(variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?.join("warren-exec"))
+    Some(user_cache_dir()?.join("warren-exec"))
 }
 
 fn stamp(metadata: &Metadata) -> Stamp {

@@ -14,7 +14,7 @@ use crate::{
         places::{is_system_path, place_of},
         wire::{LIBRARY_PATH, PathVariable, bytes_of},
     },
-    base::files::{self, os_text},
+    base::files::os_text,
 };
 
 /// The beginnings of the names of the C library's parts, which have to match the board's loader.
@@ -49,8 +49,7 @@ impl Libraries {
     }
 
     /// Returns the libraries of a program, and theirs in turn. A script has none.
-    pub(super) fn needed_by(&mut self, program: &Path) -> Vec<PathBuf> {
-        let Some(executable) = examine(program) else { return Vec::new() };
+    pub(super) fn needed_by(&mut self, program: &Path, executable: Executable) -> Vec<PathBuf> {
         let machine = executable.machine;
         let mut found = Vec::new();
         let mut loaded_names = Vec::new();
@@ -95,7 +94,7 @@ impl Libraries {
         let dirs = if name.contains('/') { std::slice::from_ref(&self.current_dir) } else { dirs };
         for dir in dirs {
             let path = resolve(dir, &os_text::decode(name));
-            if let Some(library) = examine(&path).filter(|library| library.machine == machine) {
+            if let Some(library) = Executable::open(&path).ok().filter(|library| library.machine == machine) {
                 if !self.used_dirs.contains(dir) {
                     self.used_dirs.push(dir.clone());
                 }
@@ -114,10 +113,6 @@ impl Libraries {
         };
         search_path.split(':').filter(|dir| !dir.is_empty()).map(expand).collect()
     }
-}
-
-fn examine(path: &Path) -> Option<Executable> {
-    Executable::read(&files::open(path).ok()?).ok()
 }
 
 fn is_c_library(name: &str) -> bool {

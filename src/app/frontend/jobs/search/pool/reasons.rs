@@ -102,7 +102,7 @@ impl Pool {
             (State::HoldEnded, _) => "is not held for this command any more, and others may have used it",
             (State::Failed(Reason::Unsupported), _)
             | (State::Failed(Reason::Denied), Announced::NoProfile) => {
-                "runs a warren before 0.6, or one that was built without exec"
+                "runs a warren that is too old, or was built without exec"
             }
             (State::Failed(Reason::Denied), _) if !self.is_exec() => "does not serve it to this node",
             (State::Failed(Reason::Denied), _) if lacks_runner(candidate) => {

@@ -73,7 +73,7 @@ const PEERS = [
 		{ validate: isPeerAddress, depends: { mode: 'run' } } ],
 	[ form.Flag, 'typing', _('Typing marks'), '', { 'default': '1', depends: { mode: 'run' } } ],
 	[ form.DynamicList, 'batch_texts', _('Rooms with fast texts'),
-		_('Texts share a signature there. warren 0.1 and 0.2 cannot read those.'), { depends: { mode: 'run' } } ],
+		_('Texts share a signature there.'), { depends: { mode: 'run' } } ],
 	[ form.Value, 'mesh_degree', _('Size of the mesh'),
 		_('Members of a room with which the router exchanges its messages. Fewer spare a narrow uplink.'),
 		{ datatype: 'range(2,9)', placeholder: '5' } ],

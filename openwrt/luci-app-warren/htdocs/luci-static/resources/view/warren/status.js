@@ -148,9 +148,9 @@ async function followPairing() {
 		if (state === 'ended')
 			return dialog(_('Pair a device'), [ paragraph(outcome?.message || stderr || _('The pairing has ended.')) ]);
 		if (opened?.code && !command.textContent) {
-			/* The options lead a device in another network to this node. A node of 0.5 does not report them. */
-			command.replaceChildren([ 'warren pair', opened.code, ...(opened.options || []) ].join(' '));
-			reach.replaceChildren(...reachWarnings(opened.options?.length === 0));
+			/* The options lead a device in another network to this node. */
+			command.replaceChildren([ 'warren pair', opened.code, ...opened.options ].join(' '));
+			reach.replaceChildren(...reachWarnings(opened.options.length === 0));
 		}
 	}
 }
