@@ -207,8 +207,7 @@ mod tests {
         ];
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..400 {
-            let traits =
-                Some(FileMetadata { kind: Kind::ALL[random.usize(..4)], modified: Some(random.i64(..)) });
+            let traits = FileMetadata { kind: Kind::ALL[random.usize(..4)], modified: Some(random.i64(..)) };
             let offer = Offer { is_withdrawn: false, token: 7, size: 0, name: "f.txt".into(), traits };
             let packed = entries[..random.usize(..=entries.len())].concat();
             for (target, mut input) in
