@@ -35,7 +35,6 @@ mod service;
 mod session;
 pub(crate) mod sockets;
 mod subscriber;
-pub(super) mod throttling;
 mod transfers;
 mod up;
 mod version;

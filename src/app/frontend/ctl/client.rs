@@ -3,6 +3,8 @@
 //! The protocol has one JSON object per line. Each command carries an ID, which its answer repeats, and
 //! events may arrive between the answers. The answers to an [`Upgrade`] have the ID 0.
 
+mod throttling;
+
 use std::{
     io::{self, BufRead, BufReader, Write},
     os::{
@@ -22,9 +24,9 @@ use rustix::{
 use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
+pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
 use super::{
     CtlError, RefusedCommand, limits,
-    throttling::ThrottlingWatch,
     version::{self, Release},
 };
 use crate::{

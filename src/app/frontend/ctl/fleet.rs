@@ -14,12 +14,11 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, RefusedCommand,
-    client::{ControlClient, ReceivedLine, limit_first_answer},
+    client::{ControlClient, ReceivedLine, ThrottlingWatch, limit_first_answer},
     connect, contacts, is_node_absent, limits,
     own_node::started_or_running,
     print_progress,
     pubsub::parse_timeout,
-    throttling::ThrottlingWatch,
     version::{self, Release},
 };
 use crate::{

@@ -23,11 +23,10 @@ use socket2::Socket;
 
 use super::{
     CtlError, address,
-    client::ControlClient,
+    client::{ControlClient, ThrottlingWatch},
     connect, contacts, is_node_absent, limits,
     own_node::{OwnNode, Start, open},
     print_progress,
-    throttling::ThrottlingWatch,
     version::Release,
 };
 use crate::{

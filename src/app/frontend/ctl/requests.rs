@@ -29,7 +29,7 @@ use rustix::{
 use super::{
     CtlError,
     any::{self, Query},
-    client::{ControlClient, limit_first_answer},
+    client::{ControlClient, ThrottlingWatch, limit_first_answer},
     connect,
     fleet::ask_each,
     forward::{node, reconnect},
@@ -37,7 +37,6 @@ use super::{
     own_node::Start,
     print_progress,
     pubsub::{number, parse_timeout},
-    throttling::ThrottlingWatch,
 };
 use crate::{
     app::{

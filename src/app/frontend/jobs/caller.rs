@@ -32,8 +32,8 @@ use crate::{
             ctl::{
                 CtlError,
                 any::{Claimed, Query, print_details},
+                client::ThrottlingWatch,
                 pubsub::{parse_timeout, seconds},
-                throttling::ThrottlingWatch,
             },
             json::Reading,
         },

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::{CtlError, client::ControlClient};
+use super::{ControlClient, CtlError};
 use crate::{
     app::frontend::json::{Object, Reading, Upgrade},
     base::{backoff::Backoff, model::PeerName, on_thread},
