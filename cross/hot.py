@@ -12,7 +12,7 @@ The linker sorts functions for compression, which scatters those that run togeth
   since the names would take a megabyte.
 
 A name that no longer exists does no harm, and a missing one only costs speed. So that this does not go unnoticed,
-`cross/build` checks each full build.
+`cross/build` checks each full build. Renew the lists only for a release, or when that check fails.
 """
 
 import re

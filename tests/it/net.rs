@@ -7,16 +7,16 @@ use std::{
     collections::VecDeque,
     env,
     fs::{self, File},
-    io::{BufRead, BufReader, Read, Write},
+    io::{Read, Write},
     mem,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{ChildStdin, Command, Stdio},
     ptr,
     sync::{
-        Arc, Condvar, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
-        mpsc::{self, Receiver, RecvTimeoutError},
+        mpsc::RecvTimeoutError,
     },
     thread,
     time::{Duration, Instant},
@@ -24,7 +24,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tinyjson::JsonValue;
-use warren_lab::running::Running;
+use warren_lab::running::{Output, Running};
 
 /// A time that no step of a test needs on any machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
@@ -174,9 +174,7 @@ pub(crate) struct Program {
     name: String,
     child: Running,
     stdin: Option<ChildStdin>,
-    lines: Receiver<String>,
-    /// While true, nobody reads the program's output.
-    paused: Arc<(Mutex<bool>, Condvar)>,
+    lines: Output<String>,
     log: PathBuf,
     /// The last things it said, for the report of a failure.
     said: VecDeque<String>,
@@ -201,26 +199,9 @@ impl Program {
         let stderr = File::create(&log).expect("a log file");
         let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("the program starts");
         let stdin = child.stdin.take();
-        let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
-        let paused = Arc::new((Mutex::new(false), Condvar::new()));
-        let gate = paused.clone();
-        let (sender, lines) = mpsc::channel();
-        thread::spawn(move || {
-            let mut line = Vec::new();
-            loop {
-                drop(gate.1.wait_while(gate.0.lock().expect("no panics"), |paused| *paused));
-                line.clear();
-                // An error is the end, too: the program was killed.
-                if !matches!(stdout.read_until(b'\n', &mut line), Ok(1..)) {
-                    return;
-                }
-                let text = String::from_utf8_lossy(&line).trim_end_matches('\n').to_owned();
-                if sender.send(text).is_err() {
-                    return;
-                }
-            }
-        });
-        Self { name: name.into(), child: Running(child), stdin, lines, paused, log, said: VecDeque::new() }
+        let stdout = child.stdout.take().expect("piped");
+        let lines = Output::read(stdout, |line| Some(String::from_utf8_lossy(line).trim_end_matches('\n').into()));
+        Self { name: name.into(), child: Running(child), stdin, lines, log, said: VecDeque::new() }
     }
 
     /// The next line of its output; `None` when that has ended.
@@ -229,7 +210,7 @@ impl Program {
     }
 
     fn line_before(&mut self, deadline: Instant) -> Option<String> {
-        match self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        match self.lines.next_before(deadline) {
             Ok(line) => {
                 if self.said.len() == SAID {
                     self.said.pop_front();
@@ -245,7 +226,7 @@ impl Program {
     /// The next line of its output, if it comes soon.
     #[cfg(feature = "control")]
     pub(crate) fn line_soon(&mut self) -> Option<String> {
-        self.lines.recv_timeout(LOOK).ok()
+        self.lines.next_before(Instant::now() + LOOK).ok()
     }
 
     /// Reads on to a line that fits. Those before it are skipped.
@@ -278,8 +259,7 @@ impl Program {
 
     /// Stops or goes on reading its output.
     pub(crate) fn pause(&self, paused: bool) {
-        *self.paused.0.lock().expect("no panics") = paused;
-        self.paused.1.notify_all();
+        self.lines.pause(paused);
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -294,14 +274,8 @@ impl Program {
 
     /// Waits for its end and returns its exit code, `None` if a signal killed it.
     pub(crate) fn ends_within(&mut self, time: Duration) -> Option<i32> {
-        let deadline = Instant::now() + time;
-        loop {
-            if let Some(status) = self.child.0.try_wait().expect("it is our child") {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "{} does not end within {time:?}", self.name);
-            thread::sleep(LOOK);
-        }
+        let status = self.child.ends_within(time).expect("it is our child");
+        status.unwrap_or_else(|| panic!("{} does not end within {time:?}", self.name)).code()
     }
 
     /// What it wrote to standard error so far.
@@ -321,9 +295,9 @@ impl Drop for Program {
     fn drop(&mut self) {
         if thread::panicking() {
             // What it said since, as far as it has come.
-            let rest: Vec<String> = self.lines.try_iter().take(SAID).collect();
+            self.lines.pass_over_all();
             println!("---- {} said at last:", self.name);
-            for line in self.said.iter().chain(&rest) {
+            for line in self.said.iter().chain(self.lines.passed_over().iter().take(SAID)) {
                 println!("{line}");
             }
             println!("---- {} logged:\n{}", self.name, self.log());

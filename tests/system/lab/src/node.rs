@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::{ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use crate::Scratch;
 use crate::observer::lock;
 use crate::process::{self, Usage};
 use crate::program::Carrier;
-use crate::running::Running;
+use crate::running::{Output, Running};
 use crate::wait::{sleep_until, until};
 
 /// How long a node may take for anything it does at once: start, listen, answer.
@@ -82,9 +82,7 @@ pub struct Node {
     started_at: Instant,
     /// Closed by [`Node::stop`], lent out by [`Node::feed`].
     stdin: Option<ChildStdin>,
-    events: Receiver<Event>,
-    /// Events that were read past while waiting for another; [`Node::wait`] looks here first.
-    passed_over: VecDeque<Event>,
+    events: Output<Event>,
     stderr: Arc<Mutex<VecDeque<String>>>,
     next_id: u64,
     /// Its peer ID, once somebody has asked for it.
@@ -100,7 +98,7 @@ impl Node {
     pub(crate) fn spawn(
         name: String,
         mut command: Command,
-        tap: Option<Tap>,
+        mut tap: Option<Tap>,
         log: Option<PathBuf>,
         files: Scratch,
     ) -> Result<Self> {
@@ -111,8 +109,7 @@ impl Node {
         let stdout = child.stdout.take().context("no standard output")?;
         let stderr = child.stderr.take().context("no standard error")?;
         let stdin = child.stdin.take();
-        let (sender, events) = channel();
-        std::thread::spawn(move || read_events(BufReader::with_capacity(64 * 1024, stdout), &sender, tap));
+        let events = Output::read(stdout, move |line| parse_event(line, &mut tap));
         let tail = Arc::new(Mutex::new(VecDeque::new()));
         let kept = Arc::clone(&tail);
         std::thread::spawn(move || keep_log(BufReader::new(stderr), &kept, started_at, file));
@@ -122,7 +119,6 @@ impl Node {
             started_at,
             stdin,
             events,
-            passed_over: VecDeque::new(),
             stderr: tail,
             next_id: 1,
             peer: None,
@@ -155,26 +151,18 @@ impl Node {
         &mut self,
         what: &str,
         limit: Duration,
-        mut wanted: impl FnMut(&Event) -> bool,
+        wanted: impl FnMut(&Event) -> bool,
     ) -> Result<Event> {
-        if let Some(at) = self.passed_over.iter().position(&mut wanted) {
-            return self.passed_over.remove(at).context("an event vanished");
-        }
         let deadline = Instant::now() + limit;
-        loop {
-            match self.events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(event) if wanted(&event) => return Ok(event),
-                Ok(event) => self.passed_over.push_back(event),
-                Err(RecvTimeoutError::Timeout) => {
-                    bail!(self.complaint(&format!("did not say {what} within {limit:?}")))
+        match self.events.wait(deadline, wanted) {
+            Ok(event) => Ok(event),
+            Err(RecvTimeoutError::Timeout) => bail!(self.complaint(&format!("did not say {what} within {limit:?}"))),
+            Err(RecvTimeoutError::Disconnected) => {
+                // The thread that reads its last words holds the other reference.
+                while Arc::strong_count(&self.stderr) > 1 && Instant::now() < deadline {
+                    std::thread::sleep(Duration::from_millis(5));
                 }
-                Err(RecvTimeoutError::Disconnected) => {
-                    // The thread that reads its last words holds the other reference.
-                    while Arc::strong_count(&self.stderr) > 1 && Instant::now() < deadline {
-                        std::thread::sleep(Duration::from_millis(5));
-                    }
-                    bail!(self.complaint(&format!("ended before it said {what}")))
-                }
+                bail!(self.complaint(&format!("ended before it said {what}")))
             }
         }
     }
@@ -251,18 +239,14 @@ impl Node {
 
     /// All messages of this text that have been read up to now. Takes them out.
     pub fn messages(&mut self, text: &str) -> Vec<Event> {
-        self.passed_over.extend(self.events.try_iter());
-        let (taken, kept) =
-            self.passed_over.drain(..).partition(|event| event.is("message") && event.str("text") == text);
-        self.passed_over = kept;
-        taken.into()
+        self.events.pass_over_all();
+        self.events.take_all(|event| event.is("message") && event.str("text") == text)
     }
 
     /// The first event that `wanted` accepts among those read up to now that nobody has waited for. Takes it out.
     pub fn said(&mut self, wanted: impl FnMut(&Event) -> bool) -> Option<Event> {
-        self.passed_over.extend(self.events.try_iter());
-        let at = self.passed_over.iter().position(wanted)?;
-        self.passed_over.remove(at)
+        self.events.pass_over_all();
+        self.events.take(wanted)
     }
 
     /// Sends a JSON command and waits for its reply; an `error` reply is an error.
@@ -339,16 +323,10 @@ impl Node {
 
     fn end(&mut self, limit: Duration) -> Result<()> {
         self.stdin = None;
-        let deadline = Instant::now() + limit;
-        loop {
-            match self.process.0.try_wait()? {
-                Some(status) if status.success() => return Ok(()),
-                Some(status) => bail!(self.complaint(&format!("ended with {status}"))),
-                None if Instant::now() > deadline => {
-                    bail!(self.complaint(&format!("still ran {limit:?} after the end of its input")))
-                }
-                None => std::thread::sleep(Duration::from_millis(5)),
-            }
+        match self.process.ends_within(limit)? {
+            Some(status) if status.success() => Ok(()),
+            Some(status) => bail!(self.complaint(&format!("ended with {status}"))),
+            None => bail!(self.complaint(&format!("still ran {limit:?} after the end of its input"))),
         }
     }
 
@@ -365,7 +343,7 @@ impl Node {
         for line in lock(&self.stderr).iter().rev().take(STDERR_TAIL).rev() {
             text.push_str(&format!("\n    {line}"));
         }
-        for event in self.passed_over.iter().filter(|event| event.is("error")).take(STDERR_TAIL) {
+        for event in self.events.passed_over().iter().filter(|event| event.is("error")).take(STDERR_TAIL) {
             text.push_str(&format!("\n    {event}"));
         }
         text
@@ -375,27 +353,16 @@ impl Node {
 /// Lines being written; see [`Node::fed`]. Without it, the input ends behind the last one.
 pub struct Feed(JoinHandle<std::io::Result<ChildStdin>>);
 
-fn read_events(mut stdout: impl BufRead, events: &Sender<Event>, mut tap: Option<Tap>) {
-    let mut line = Vec::new();
-    loop {
-        line.clear();
-        match stdout.read_until(b'\n', &mut line) {
-            Ok(0) | Err(_) => return,
-            Ok(_) => {}
-        }
-        if let Some(tap) = &mut tap
-            && matches!(tap(&line), Handled::Yes)
-        {
-            continue;
-        }
-        let at = Instant::now();
-        // What is no JSON stays visible, as an event of no name.
-        let body = serde_json::from_slice(&line)
-            .unwrap_or_else(|_| json!({"event": "", "line": String::from_utf8_lossy(&line)}));
-        if events.send(Event { at, body }).is_err() {
-            return;
-        }
+/// Returns the event in a line, unless the tap has dealt with it.
+fn parse_event(line: &[u8], tap: &mut Option<Tap>) -> Option<Event> {
+    if tap.as_mut().is_some_and(|tap| matches!(tap(line), Handled::Yes)) {
+        return None;
     }
+    let at = Instant::now();
+    // What is no JSON stays visible, as an event of no name.
+    let body = serde_json::from_slice(line)
+        .unwrap_or_else(|_| json!({"event": "", "line": String::from_utf8_lossy(line)}));
+    Some(Event { at, body })
 }
 
 fn keep_log(stderr: impl BufRead, lines: &Mutex<VecDeque<String>>, start: Instant, mut file: Option<File>) {

@@ -1,9 +1,17 @@
-//! Programs that are no nodes, such as `sshd` or `mosquitto`.
+//! Running programs: nodes, and others such as `sshd` or `mosquitto`.
+
+mod output;
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+
+pub use self::output::Output;
+
+/// Time between two looks at whether a program has ended.
+const LOOK: Duration = Duration::from_millis(5);
 
 /// A program that ends with its handle.
 pub struct Running(pub Child);
@@ -12,6 +20,18 @@ impl Running {
     pub fn start(command: &mut Command) -> Result<Self> {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         child.map(Running).with_context(|| format!("cannot start {command:?}"))
+    }
+
+    /// Waits for its end. Returns `None` if it still runs after `limit`.
+    pub fn ends_within(&mut self, limit: Duration) -> Result<Option<ExitStatus>> {
+        let deadline = Instant::now() + limit;
+        loop {
+            let status = self.0.try_wait()?;
+            if status.is_some() || Instant::now() > deadline {
+                return Ok(status);
+            }
+            std::thread::sleep(LOOK);
+        }
     }
 
     /// Its next line.
