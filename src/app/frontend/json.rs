@@ -181,7 +181,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Qr(_) if !features::QR.is_built => ok,
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
-        Answer::Removed { .. } | Answer::Roster(_) | Answer::Devices(_) if !features::PRIVATE.is_built => ok,
+        Answer::Roster(_) | Answer::Devices(_) if !features::PRIVATE.is_built => ok,
         Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentMessages { room, ids, refusal, is_brief } => {
@@ -233,7 +233,6 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
             .flag_if("wanted", *is_wanted)
             .flag_if("localOnly", *is_local),
         Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
-        Answer::Removed { peer, companions } => roster::peers(ok.show("peerId", peer), "others", companions),
         Answer::Roster(answer) => roster::answer(ok, answer),
         Answer::Removal(removal) => match removal.get() {
             Some(removal) => roster::removal(removal.failure.as_ref().map_or(ok, refused), removal),

@@ -432,8 +432,6 @@ pub(crate) enum Answer {
     Roster(IfPrivate<RosterAnswer>),
     /// To `Command::Remove` without a room. The removal may have failed in part.
     Removal(IfPrivate<Removal>),
-    /// Removed.
-    Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),
     /// To `Command::Ping`.

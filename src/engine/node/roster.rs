@@ -104,10 +104,7 @@ impl Node {
             devices.push(device.clone());
         }
         // The companions are the other members that have joined by the same invitation.
-        let companions = match self.rooms.edit_rosters().remove_devices(room, peers, is_forced)? {
-            Answer::Removed { companions, .. } => companions,
-            _ => Vec::new(),
-        };
+        let companions = self.rooms.edit_rosters().remove_devices(room, peers, is_forced)?;
         let effects = Box::new(self.complete_removal(before, &devices)?);
         let has_permissions = peers.iter().any(|peer| self.has_permissions(&Grantee::Peer(*peer)));
         self.devices()

@@ -148,7 +148,7 @@ pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<IssuedInvitation>>) -> 
 }
 
 /// Adds an array of peer IDs as the field `name`.
-pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
+fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
 }
 

@@ -287,8 +287,8 @@ impl Sending {
         // The reason why this node may not write in the private room, if there is one.
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
         let awaits_version = self.version_lookups.awaits_version(room, &messages[0].0, shared);
-        let may_resolve_soon = awaits_version
-            || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
+        let may_resolve_soon =
+            awaits_version || (exclusion.is_some() && shared.membership.may_end_soon(room, &shared.clocks));
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let mut outgoing = match waiting_envelope.take() {

@@ -130,7 +130,7 @@ impl Membership {
 
     /// Whether an online owner may lift an exclusion in a moment. Only then does an outgoing message wait
     /// instead of being refused, since a waiting message blocks sending in all rooms.
-    pub(crate) fn may_end_soon(&self, room: &Room, _exclusion: Exclusion, clocks: &Clocks) -> bool {
+    pub(crate) fn may_end_soon(&self, room: &Room, clocks: &Clocks) -> bool {
         self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
     }
 

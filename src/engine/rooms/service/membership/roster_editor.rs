@@ -11,7 +11,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Refusal,
+            Refusal,
             roster::{Device, Roster},
         },
         rooms::{private::Change, service::clocks::Clocks},
@@ -82,11 +82,10 @@ impl<'a> RosterEditor<'a> {
         room: &Room,
         peers: &[PeerId],
         is_forced: bool,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Vec<PeerId>, Refusal> {
         let privacy = &self.membership.privacy;
         let access = privacy.private_rooms.get(room).ok_or_else(|| privacy.why_no_roster(room))?;
         let local = self.membership.local;
-        let peer = peers.first().copied().unwrap_or(local);
         let mut companions = Vec::new();
         for removed in peers {
             let others = access.companions(removed).ok_or(Refusal::NotAMember(*removed))?;
@@ -115,7 +114,7 @@ impl<'a> RosterEditor<'a> {
             }
             Ok(())
         })?;
-        Ok(Answer::Removed { peer, companions })
+        Ok(companions)
     }
 
     /// Revokes the open invitations to a private room: the invitations for keepers if `keepers` is set, and
