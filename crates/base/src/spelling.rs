@@ -73,8 +73,13 @@ pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     Some((host.into(), port.map(|port| port.trim().into())))
 }
 
-/// Decodes percent-encoding. Returns `None` if the result is not UTF-8.
+/// Decodes percent-encoding. Returns `None` if the result is not UTF-8, or if an escape is incomplete, as in a link
+/// that was cut off.
 pub fn decode_percent(word: &str) -> Option<String> {
+    let has_digits = |escape: &str| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !word.split('%').skip(1).all(has_digits) {
+        return None;
+    }
     percent_encoding::percent_decode_str(word).decode_utf8().ok().map(String::from)
 }
 
