@@ -6,11 +6,9 @@
 
 pub(crate) mod cli;
 pub(crate) mod config;
-#[doc(hidden)]
 pub mod entry;
 pub(crate) mod frontend;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod limits;
 pub(crate) mod nat_report;

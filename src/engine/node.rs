@@ -248,7 +248,7 @@ impl Node {
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
         let local = key.public().to_peer_id();
-        let outbound = Outbound::of_node(config.proxy.clone());
+        let outbound = Outbound { proxy: config.proxy.clone(), ..Outbound::default() };
         let built = transport::build_for(&key, config.transports, config.is_metered, &outbound)
             .map_err(|e| StartFault::Transport(e.to_string()))?;
         // `side` gives other protocols, such as STUN, the use of the QUIC sockets. It is `None` without QUIC.

@@ -301,7 +301,7 @@ impl Connections {
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
             mesh_check: MeshCheck::default(),
-            same_key: SameKey::with_faults(streams, settings.faults),
+            same_key: SameKey::new(streams, settings.faults),
             streams: streams.clone(),
             lease_due: None,
             dead_connections,

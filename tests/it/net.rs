@@ -200,7 +200,8 @@ impl Program {
         let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("the program starts");
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().expect("piped");
-        let lines = Output::read(stdout, |line| Some(String::from_utf8_lossy(line).trim_end_matches('\n').into()));
+        let lines =
+            Output::read(stdout, |line| Some(String::from_utf8_lossy(line).trim_end_matches('\n').into()));
         Self { name: name.into(), child: Running(child), stdin, lines, log, said: VecDeque::new() }
     }
 

@@ -11,5 +11,4 @@ pub mod mainline;
 pub mod mdns;
 
 #[cfg(all(feature = "mainline", any(test, feature = "fuzzing")))]
-#[doc(hidden)]
 pub use self::mainline::fuzzing::answers as mainline_answers;

@@ -51,7 +51,6 @@ impl ServerName {
 
     /// Like [`Self::at`], but also accepts a `/dnsaddr`. The ports are then known only from its DNS records,
     /// so the whole address is stored as the host.
-    #[doc(hidden)]
     pub fn of_relay(addr: &Multiaddr) -> Option<Self> {
         match addr.iter().next()? {
             Protocol::Dnsaddr(_) if !scope::is_circuit(addr) => {

@@ -170,17 +170,6 @@ pub struct Outbound {
     pub given_up: tcp::DeadConnections,
 }
 
-impl Outbound {
-    /// Creates the state for one node, with a table of uplinks (routes to the Internet) of its own.
-    pub fn of_node(proxy: proxy::Proxy) -> Self {
-        Outbound {
-            uplinks: egress::UplinkTable::separate(),
-            proxy,
-            given_up: tcp::DeadConnections::default(),
-        }
-    }
-}
-
 /// A transport, with the parts that its swarm needs.
 #[doc(hidden)]
 pub struct Built {

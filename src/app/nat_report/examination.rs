@@ -60,8 +60,10 @@ pub(crate) fn run(config: &NatConfig) -> Result<NatReport, String> {
 
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
     let interfaces = transport::local_networks().unwrap_or_default();
+    let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
+    let stun_sockets = quic.datagrams(DatagramKind::Stun);
     // The uplinks are this machine's routes to the IPv4 Internet. Without one, wait for a NAT64 to be found.
-    let mut uplinks = Uplinks::start();
+    let mut uplinks = Uplinks::start(stun_sockets.uplinks().clone());
     let found = poll_fn(|cx| {
         while uplinks.lacks_nat64() {
             ready!(uplinks.poll(cx));
@@ -69,7 +71,6 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         Poll::Ready(())
     });
     timeout(NAT64_REPORT, found).await;
-    let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
     let quic_task = task::spawn(executor, driver);
     for addr in &config.listen {
         // A machine without IPv6 still has IPv4.
@@ -83,8 +84,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         named: config.servers.len(),
         ..driver::Config::default()
     };
-    let (driver, stun) =
-        driver::new(quic.datagrams(DatagramKind::Stun), stun_config).map_err(|e| e.to_string())?;
+    let (driver, stun) = driver::new(stun_sockets, stun_config).map_err(|e| e.to_string())?;
     let stun_task = task::spawn(executor, driver);
     // Reporting a change of this machine's addresses makes the STUN driver run its tests.
     stun.addresses_changed();

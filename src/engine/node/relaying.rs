@@ -190,7 +190,7 @@ pub(super) fn on_relay_found(
     let dialled = connections.table.dialled(&peer);
     if features::HAS_BROWSERS {
         // Remember the addresses at which browsers can reach this relay.
-        behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
+        behaviour.upkeep.browsers.on_relay(peer, &info.listen_addrs, networks, dialled);
     }
     let is_member = is_member_relay(info);
     if let Some(addr) = relay_address(dialled, &info.listen_addrs, is_member, networks)

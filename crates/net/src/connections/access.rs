@@ -19,7 +19,6 @@ pub struct AccessLists {
 
 impl AccessLists {
     /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the user configured them.
-    #[doc(hidden)]
     pub fn from_lists(
         allow: &[PeerId],
         deny: &[PeerId],

@@ -129,13 +129,11 @@ impl Admission {
     }
 
     /// Treats a connected peer as a leaf of this hub until its last connection closes.
-    #[doc(hidden)]
     pub fn add_leaf(&mut self, peer: PeerId) {
         self.leaves.insert(peer);
         self.hold(peer);
     }
 
-    #[doc(hidden)]
     pub fn leaves(&self) -> &FlatSet<PeerId> {
         &self.leaves
     }

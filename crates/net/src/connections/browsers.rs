@@ -26,14 +26,12 @@ pub struct BrowserAddresses {
     /// The browser addresses of the connected relays.
     relays: Vec<(PeerId, Multiaddr)>,
     /// The suffix that follows `/quic-v1` in WebTransport addresses. `None` if WebTransport is not offered.
-    #[doc(hidden)]
     pub webtransport: Option<Multiaddr>,
 }
 
 impl BrowserAddresses {
     /// Recomputes this node's browser addresses from its `native` ones, those of plain TCP and QUIC. For each
     /// change, `tell` gets the event that the swarm would send for a new or expired listen address.
-    #[doc(hidden)]
     pub fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
         // In an identify message, each address takes up to 3 more bytes for its key and length.
         let mut bytes: usize = native.iter().map(|addr| addr.len() + 3).sum();
@@ -75,15 +73,8 @@ impl BrowserAddresses {
         }
     }
 
-    /// Stores the browser addresses that a relay reports. Only addresses that this node itself may dial are
-    /// accepted.
-    pub fn on_relay(&mut self, relay: PeerId, addrs: &[Multiaddr], networks: &Networks) {
-        self.on_dialled_relay(relay, addrs, networks, None);
-    }
-
     /// Like [`Self::on_relay`], and accepts the host name by which this node has `dialled` the relay.
-    #[doc(hidden)]
-    pub fn on_dialled_relay(
+    pub fn on_relay(
         &mut self,
         relay: PeerId,
         addrs: &[Multiaddr],
@@ -102,7 +93,6 @@ impl BrowserAddresses {
         }
     }
 
-    #[doc(hidden)]
     pub fn forget(&mut self, peer: &PeerId) {
         self.relays.retain(|(relay, _)| relay != peer);
     }
@@ -146,7 +136,7 @@ mod tests {
         let reported = ["relay", "other"].map(|host| addr(&format!("/dns4/{host}.example/tcp/443/wss")));
         let dialled = addr("/dns4/relay.example/tcp/4001");
         let mut browsers = BrowserAddresses::default();
-        browsers.on_dialled_relay(relay, &reported, &Networks::default(), Some(&dialled));
+        browsers.on_relay(relay, &reported, &Networks::default(), Some(&dialled));
         let named = reported[0].clone().with(Protocol::P2p(relay));
         let expected = Vec::from_iter(features::WEB.then_some(named));
         assert_eq!(browsers.all(PeerId::random(), &|_| true), expected);

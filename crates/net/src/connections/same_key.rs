@@ -60,12 +60,7 @@ pub struct SameKey {
 }
 
 impl SameKey {
-    pub fn new(streams: &Streams) -> Self {
-        Self::with_faults(streams, &FaultList::default())
-    }
-
-    #[doc(hidden)]
-    pub fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
+    pub fn new(streams: &Streams, faults: &FaultList) -> Self {
         // `true` makes the protocol accept inbound streams from the start.
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
         SameKey {
@@ -78,7 +73,6 @@ impl SameKey {
     }
 
     /// Returns the peer that was found to be two nodes since the last call, with their addresses.
-    #[doc(hidden)]
     pub fn take_found(&mut self) -> Option<(PeerId, [Multiaddr; 2])> {
         self.found.take()
     }

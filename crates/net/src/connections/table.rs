@@ -35,13 +35,10 @@ pub const AGENT: &str = "warren/";
 /// All connections, by peer. `relay::limits::CONNECTIONS` limits their number.
 #[derive(Default)]
 pub struct ConnectionTable {
-    #[doc(hidden)]
     pub peers: HashMap<PeerId, ConnectedPeer>,
     /// Dials that a frontend requested: it receives an error if they fail.
-    #[doc(hidden)]
     pub requested_dials: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
     /// The next check for redundant connections, if one is scheduled.
-    #[doc(hidden)]
     pub surplus: Option<Surplus>,
     pub throttled: ThrottledCircuits,
 }
@@ -119,7 +116,6 @@ pub struct PendingPeer {
 
 impl ConnectionTable {
     /// The version of a connected warren.
-    #[doc(hidden)]
     pub fn version(&self, peer: &PeerId) -> Option<&str> {
         let agent = self.peers.get(peer)?.agent.as_ref()?.strip_prefix(AGENT)?;
         agent.split(|c: char| !c.is_ascii_alphanumeric() && !".-+".contains(c)).next()
@@ -189,7 +185,6 @@ impl ConnectionTable {
     }
 
     /// The relays through which peers are connected.
-    #[doc(hidden)]
     pub fn relays_in_use(&self) -> FlatSet<PeerId> {
         let connections = self.peers.values().flat_map(|peer| peer.connections.values());
         connections.filter_map(|connection| scope::relay_of(&connection.addr)).collect()
@@ -206,7 +201,6 @@ impl ConnectionTable {
     }
 
     /// Like [`Self::dialled`], with the IP address that answered in place of a name.
-    #[doc(hidden)]
     pub fn reached(&self, peer: &PeerId) -> Option<&Multiaddr> {
         let dialled = self.dialled(peer)?;
         let mut connections = self.peers.get(peer)?.connections.values();
@@ -215,7 +209,6 @@ impl ConnectionTable {
 
     /// Replaces the relay's DNS name in a reported circuit address by the address at which this node reached
     /// that relay. Reported names are never resolved, and here no lookup is needed.
-    #[doc(hidden)]
     pub fn without_relay_name(&self, addr: Multiaddr) -> Multiaddr {
         if scope::has_name(&addr)
             && let Some(relay) = scope::relay_of(&addr)
@@ -230,7 +223,6 @@ impl ConnectionTable {
     /// Returns QUIC addresses of selected peers that follow from DNS names without a lookup. One kind is the
     /// port that a peer reports with a name, at the IP address of its connection. The other kind is the
     /// address in the other IP family of a name that this node has dialled.
-    #[doc(hidden)]
     pub fn quic_by_name(&self, is_selected: impl Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
         let mut addrs = Vec::new();
         for (_, peer) in self.peers.iter().filter(|(peer, _)| is_selected(peer)) {

@@ -35,7 +35,6 @@ use libp2p::{
 };
 use warren_base::{logs, mutex::Mutex};
 
-#[doc(hidden)]
 pub use self::handler::ping;
 use self::handler::{Handler, Push};
 pub use self::handler::{PING, ping_once};

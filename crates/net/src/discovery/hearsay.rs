@@ -41,7 +41,6 @@ impl Hearsay {
     }
 
     /// Returns whether a hole punch to `ip` for a member or a contact is allowed, and counts it if so.
-    #[doc(hidden)]
     pub fn take_punch(&self, ip: IpAddr, now: Instant) -> bool {
         let mut dials = self.0.lock();
         dials.is_unlimited(ip)

@@ -111,7 +111,6 @@ impl Behaviour {
     }
 
     /// Restricts mDNS to the interfaces with these names. An empty list allows all.
-    #[doc(hidden)]
     pub fn only_on(mut self, interface_names: Vec<String>) -> Self {
         self.interface_names = interface_names;
         self

@@ -32,7 +32,6 @@ use std::net::SocketAddr;
 
 // For `tests/fuzz`.
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub use self::message::framed;
 pub use self::service::{Event, StunService};
 pub use crate::server_name::ServerName;

@@ -104,18 +104,13 @@ impl Uplinks {
         if !(egress::IS_BUILT && settings.listen.iter().any(is_ipv4_wildcard)) {
             return None;
         }
-        let mut uplinks = Self::with_table(table.clone());
+        let mut uplinks = Self::start(table.clone());
         uplinks.reconfigure(settings);
         Some(uplinks)
     }
 
-    /// Starts monitoring the uplinks for sockets that belong to no node.
-    pub fn start() -> Self {
-        Self::with_table(UplinkTable::default())
-    }
-
     /// Starts monitoring the uplinks, and keeps `table` up to date.
-    pub(crate) fn with_table(table: UplinkTable) -> Self {
+    pub fn start(table: UplinkTable) -> Self {
         let mut uplinks = Uplinks {
             // The connection manager logs the same failure.
             changes: Changes::new().ok(),
@@ -140,7 +135,6 @@ impl Uplinks {
     }
 
     /// Applies the configured relays and bootstrap peers, and requests a new examination.
-    #[doc(hidden)]
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         let mut configured_addrs: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
         configured_addrs.extend_from_slice(settings.bootstrap);

@@ -157,7 +157,6 @@ impl Reservations {
         }
     }
 
-    #[doc(hidden)]
     pub fn is_for_members(&self, peer: &PeerId) -> bool {
         features::MEMBER_RELAYS && self.known.get(peer).is_some_and(|relay| relay.is_for_members)
     }
@@ -218,7 +217,6 @@ impl Reservations {
     }
 
     /// Returns the relays that the user configured.
-    #[doc(hidden)]
     pub fn named_peers(&self) -> impl Iterator<Item = PeerId> {
         self.known.iter().filter(|(_, relay)| relay.named.is_some()).map(|(peer, _)| *peer)
     }

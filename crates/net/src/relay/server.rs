@@ -155,37 +155,31 @@ impl Behaviour {
     }
 
     /// Creates a relay that serves only the peers that have a role; see [`Self::set_role`].
-    #[doc(hidden)]
     pub fn for_members(local: PeerId) -> Self {
         Self { audience: Audience::Members, ..Self::new(local, Limits::FOR_MEMBERS) }
     }
 
     /// Like [`Self::for_members`], but the members have no quota.
-    #[doc(hidden)]
     pub fn for_family(local: PeerId) -> Self {
         Self { audience: Audience::Family, ..Self::new(local, Limits::FOR_FAMILY) }
     }
 
     /// Whether the relay serves only the peers that have a role. That includes a family's relay.
-    #[doc(hidden)]
     pub fn is_for_members(&self) -> bool {
         self.audience != Audience::Public
     }
 
-    #[doc(hidden)]
     pub fn is_for_family(&self) -> bool {
         self.audience == Audience::Family
     }
 
     /// Sets the channel on which circuits report that they are throttled.
-    #[doc(hidden)]
     pub fn set_throttle_reports(&mut self, sender: mpsc::Sender<ThrottledCircuit>) {
         self.throttle_reports = Some(sender);
     }
 
     /// Sets the role of a connected peer. A peer that has a reservation or a circuit which the roles no
     /// longer allow is disconnected. Has no effect on a public relay.
-    #[doc(hidden)]
     pub fn set_role(&mut self, peer: PeerId, role: Role) {
         if !self.is_for_members() {
             return;
@@ -277,7 +271,6 @@ impl Behaviour {
     }
 
     /// Sets the node's budget for unread stream data, which the relay enlarges for each circuit.
-    #[doc(hidden)]
     pub fn set_unread(&mut self, budget: Arc<Budget>) {
         self.unread = Some(budget);
     }
@@ -329,7 +322,6 @@ impl Behaviour {
     }
 
     /// Returns how many reservations and how many circuits were rejected by a limit.
-    #[doc(hidden)]
     pub fn refused(&self) -> [u32; 2] {
         self.refused
     }

@@ -87,7 +87,6 @@ impl RelayLimits {
 
     /// The limits of a family's relay. Its circuits have no limits, and their number is that of a public
     /// relay on the smallest machine, which bounds the memory. Only invited peers have a budget.
-    #[doc(hidden)]
     pub const FOR_FAMILY: Self = Self {
         reservations: limits::RELAY_RESERVATIONS as usize,
         circuits: limits::RELAY_CIRCUITS as usize,
@@ -106,7 +105,6 @@ impl RelayLimits {
 
     /// Returns the default limits, scaled to a memory `budget` in bytes. `most_peers` is the number of peers
     /// for which the process has file descriptors.
-    #[doc(hidden)]
     pub fn within(budget: usize, most_peers: usize) -> Self {
         let base = Self::default();
         // The budget pays for a multiple of the default limits. Each reservation and each circuit stands for

@@ -11,7 +11,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     num::NonZeroU32,
     sync::{
-        Arc, LazyLock, MutexGuard,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::{Context, Waker},
@@ -144,25 +144,10 @@ struct Shared {
 ///
 /// Each node needs a table of its own. Nodes that shared one would overwrite each other's choice, and consume
 /// each other's signs of a dead uplink.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct UplinkTable(Arc<Shared>);
 
-/// Returns the process-wide table for transports and sockets that are created without a node. Their public
-/// constructors take no table, and must stay compatible. Sharing this one lets their sockets follow the
-/// egress that the program's `nat::uplinks::Uplinks` chooses.
-impl Default for UplinkTable {
-    fn default() -> Self {
-        static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
-        STANDALONE.clone()
-    }
-}
-
 impl UplinkTable {
-    /// Creates a table that is not the process-wide one.
-    pub(crate) fn separate() -> Self {
-        UplinkTable(Arc::default())
-    }
-
     /// Locks the state, or returns `None` if all routing is left to the kernel.
     fn lock_if_used(&self) -> Option<MutexGuard<'_, EgressState>> {
         if IS_BUILT && self.0.is_used.load(Relaxed) { Some(self.0.state.lock()) } else { None }
@@ -328,7 +313,7 @@ mod tests {
     fn the_choice_of_a_node_steers_its_own_sockets_only() {
         let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
         let chosen = |uplinks: &UplinkTable| uplinks.lookup([11, 0, 0, 1].into(), None);
-        let (own, neighbour) = (UplinkTable::separate(), UplinkTable::separate());
+        let (own, neighbour) = (UplinkTable::default(), UplinkTable::default());
         let of_socket = own.clone();
         own.set(Table { default: lte, ..Table::default() });
         assert!(chosen(&of_socket) == lte && chosen(&neighbour) == Egress::Kernel);

@@ -50,7 +50,6 @@ impl<T: AsFd> Polled<T> {
     }
 
     /// Removes the file from the reactor, and returns it.
-    #[doc(hidden)]
     pub fn into_inner(self) -> io::Result<T> {
         self.io.into_inner()
     }

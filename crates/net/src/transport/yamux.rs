@@ -28,7 +28,6 @@ mod core;
 mod error;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod stream;
 #[cfg(test)]

@@ -147,16 +147,13 @@ impl Node {
     /// The next event that `wanted` accepts, among those passed over before and those still to come.
     ///
     /// Fails when `limit` has gone by, or the node has ended; `what` names the event for the message.
-    pub fn wait(
-        &mut self,
-        what: &str,
-        limit: Duration,
-        wanted: impl FnMut(&Event) -> bool,
-    ) -> Result<Event> {
+    pub fn wait(&mut self, what: &str, limit: Duration, wanted: impl FnMut(&Event) -> bool) -> Result<Event> {
         let deadline = Instant::now() + limit;
         match self.events.wait(deadline, wanted) {
             Ok(event) => Ok(event),
-            Err(RecvTimeoutError::Timeout) => bail!(self.complaint(&format!("did not say {what} within {limit:?}"))),
+            Err(RecvTimeoutError::Timeout) => {
+                bail!(self.complaint(&format!("did not say {what} within {limit:?}")))
+            }
             Err(RecvTimeoutError::Disconnected) => {
                 // The thread that reads its last words holds the other reference.
                 while Arc::strong_count(&self.stderr) > 1 && Instant::now() < deadline {

@@ -9,10 +9,9 @@
 //! The best peer comes first. `missed` counts the starts of this node since the peer was last connected: a measure of
 //! age for machines without a correct clock. Unknown words and lines are skipped.
 
-use std::{fmt::Write as _, io, path::Path, time::Instant};
+use std::{fmt::Write as _, time::Instant};
 
 use libp2p::{Multiaddr, PeerId};
-use warren_base::{files, store};
 
 use crate::{connections::limits, limits::ADDRESS_BYTES, scope::peer_of};
 
@@ -52,8 +51,6 @@ pub struct SaveSchedule {
     due: Option<Instant>,
     /// When the book was last saved, or failed to be.
     last: Option<Instant>,
-    /// The latest attempt failed.
-    is_failing: bool,
 }
 
 impl SaveSchedule {
@@ -84,16 +81,6 @@ impl SaveSchedule {
         self.saved = self.latest;
         self.last = Some(now);
         self.due = None;
-        self.is_failing = false;
-    }
-
-    /// Records a failed save. The retry waits for the regular interval, since a full disk rarely has room a
-    /// minute later. Returns whether this is the first failure in a row, so that a read-only disk causes only
-    /// one warning.
-    pub fn failed(&mut self, now: Instant) -> bool {
-        self.last = Some(now);
-        self.due = Some(now + limits::SAVE_EVERY);
-        !std::mem::replace(&mut self.is_failing, true)
     }
 }
 
@@ -127,27 +114,6 @@ pub fn from_text(text: &str) -> Contents {
     contents
 }
 
-/// Reads a file. A missing file counts as an empty one.
-///
-/// # Errors
-/// Any file system error. Malformed contents are not an error.
-pub fn load(path: &Path) -> io::Result<Contents> {
-    match store::read(path, limits::SAVED_FILE_BYTES) {
-        // Bytes that are not UTF-8 affect only their line.
-        Ok(bytes) => Ok(from_text(&warren_base::text_input::decode(&bytes))),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Contents::default()),
-        Err(e) => Err(e),
-    }
-}
-
-/// Replaces a file atomically. Only its owner can read it.
-///
-/// # Errors
-/// Any file system error. The node works without the file, so report it once and continue.
-pub fn save(path: &Path, peers: &[SavedPeer]) -> io::Result<()> {
-    files::write_atomically(path, to_text(peers).as_bytes())
-}
-
 impl Contents {
     /// Adds an address of a peer. Returns `false` if it is a duplicate or exceeds a limit.
     fn add(&mut self, peer: PeerId, addr: Multiaddr, missed: u32) -> bool {
@@ -178,13 +144,12 @@ fn from_line(line: &str) -> Option<(PeerId, Multiaddr, u32)> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::MetadataExt, time::Duration};
+    use std::time::Duration;
 
     use libp2p::multiaddr::Protocol;
     use proptest::prelude::*;
 
     use super::*;
-    use warren_base::testing::TestDir;
 
     fn peer(n: u64) -> PeerId {
         crate::tests::seeded_key(n).public().to_peer_id()
@@ -275,23 +240,6 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_replaced_for_its_owner_only_and_a_missing_one_is_empty() {
-        let dir = TestDir::new();
-        let path = dir.0.join("state/peers");
-        assert_eq!(load(&path).expect("no file"), Contents::default());
-        save(&path, &[]).expect("saves");
-        save(&path, &two()).expect("saves again");
-        assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, 0o600);
-        assert_eq!(load(&path).expect("loads"), Contents { peers: two(), skipped: 0 });
-        assert_eq!(fs::read_dir(dir.0.join("state")).expect("there").count(), 1, "no temporary file is left");
-        let mut bytes = to_text(&two()).into_bytes();
-        bytes.splice(..0, [0xff, 0xfe, b'\n']);
-        fs::write(&path, bytes).expect("writes");
-        assert!(load(&path).expect("loads").peers.is_empty());
-        assert!(save(Path::new("/dev/null/peers"), &two()).is_err(), "no directory");
-    }
-
-    #[test]
     fn a_book_is_saved_soon_then_rarely_and_only_after_changes() {
         let (start, mut schedule) = (Instant::now(), SaveSchedule::default());
         let after = |seconds| start + Duration::from_secs(seconds);
@@ -307,11 +255,6 @@ mod tests {
         schedule.note(3, after(100));
         assert!(schedule.is_changed());
         assert_eq!(schedule.due(), Some(after(60) + limits::SAVE_EVERY));
-        assert!(schedule.failed(after(2000)), "the first failure");
-        assert_eq!((schedule.due(), schedule.is_changed()), (Some(after(2000) + limits::SAVE_EVERY), true));
-        assert!(!schedule.failed(after(2000)), "a repeated failure");
-        schedule.note(4, after(2001));
-        assert_eq!(schedule.due(), Some(after(2000) + limits::SAVE_EVERY));
         schedule.saved(after(3800));
         schedule.note(5, after(9000));
         assert_eq!(schedule.due(), Some(after(9000) + limits::SAVE_FIRST));

@@ -1,6 +1,6 @@
 //! Persists the address book: loads its file at startup, and writes it when the book has changed.
 
-use std::{io, path::Path, time::Instant};
+use std::{path::Path, time::Instant};
 
 use libp2p::PeerId;
 use warren_base::{faults::FaultList, logs, store::StateFile};
@@ -15,13 +15,10 @@ use crate::connections::limits;
 pub struct Store {
     file: StateFile,
     schedule: SaveSchedule,
-    /// Whether [`Self::saved`] has not been called since the latest write began.
-    has_unawaited_write: bool,
 }
 
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
-    #[doc(hidden)]
     pub fn load(
         path: Option<&Path>,
         book: &mut Book,
@@ -32,12 +29,11 @@ impl Store {
         let peers = Self::read(&file, bytes, book, now);
         let mut schedule = SaveSchedule::default();
         schedule.note(book.generation(), now);
-        (Store { file, schedule, has_unawaited_write: false }, peers)
+        (Store { file, schedule }, peers)
     }
 
     /// Fills the book like `load`, if the file was unreadable at the start and has just become readable.
     /// Returns `None` otherwise.
-    #[doc(hidden)]
     pub fn take_recovered(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
         Some(Self::read(&self.file, self.file.take_recovered()?, book, now))
     }
@@ -67,17 +63,6 @@ impl Store {
         }
     }
 
-    /// Waits for the result of the latest write. Never completes if that write was waited for already.
-    pub async fn saved(&mut self) -> io::Result<()> {
-        if !std::mem::take(&mut self.has_unawaited_write) {
-            return std::future::pending().await;
-        }
-        self.file.written().await.unwrap_or(Ok(()))
-    }
-
-    /// Does nothing: `StateFile` itself reports a failed write, and tries again.
-    pub fn on_saved(&mut self, _: io::Result<()>) {}
-
     /// Writes the book if it has changed, and waits until it is written.
     pub async fn end(&mut self, book: &Book) {
         self.schedule.note(book.generation(), Instant::now());
@@ -91,7 +76,6 @@ impl Store {
         self.schedule.saved(Instant::now());
         if self.file.is_on_disk() {
             self.file.write(file::to_text(&book.saved()).into_bytes());
-            self.has_unawaited_write = true;
         }
     }
 }

@@ -282,7 +282,6 @@ impl AutoNat {
     }
 
     /// Adds a peer as a server if its identify information lists the protocol.
-    #[doc(hidden)]
     pub fn on_introduced(&mut self, peer: PeerId, info: &Introduction, view: &View<'_>) {
         if !features::AUTONAT {
             return;
@@ -567,13 +566,11 @@ impl AutoNat {
 
     /// Counts a request of either AutoNAT version against the server's rate limits. Returns `false` if it
     /// must be rejected.
-    #[doc(hidden)]
     pub fn admit(&mut self, policy: &DialPolicy, now: Instant) -> bool {
         policy.observed.first().is_some_and(|ip| self.server.admit(policy.client, *ip, now))
     }
 
     /// Starts the dials for an AutoNAT v1 request. The future resolves to the encoded response.
-    #[doc(hidden)]
     pub fn dial_for_v1(
         &mut self,
         client: PeerId,

@@ -57,7 +57,6 @@ impl RelayHome {
 
     /// Returns the IP address to which a punch may send its probes, given the peer's `stated` address and the
     /// relay's attestation of it. `own` is the address that this node has stated.
-    #[cfg_attr(not(feature = "stun"), expect(dead_code, reason = "only UDP punches need an attestation"))]
     pub(super) fn target(
         self,
         own: Ipv4Addr,

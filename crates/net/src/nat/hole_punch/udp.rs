@@ -290,7 +290,7 @@ async fn sweep(
     uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
     // A new socket, bound to the network interface that the node uses for this destination.
-    let socket = survey::socket_by(ip.into(), uplinks).and_then(Polled::new)?;
+    let socket = survey::socket(ip.into(), uplinks).and_then(Polled::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
     });
@@ -317,7 +317,7 @@ async fn open_sockets(
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
-        match survey::socket_by(to.ip(), uplinks).and_then(Polled::new) {
+        match survey::socket(to.ip(), uplinks).and_then(Polled::new) {
             Ok(socket) => sockets.push(socket),
             // If the machine runs out of sockets, continue with fewer, but at least one.
             Err(e) if n == 0 => return Err(e.into()),

@@ -33,7 +33,6 @@ impl StunService {
 
     pub fn refresh(&self) {}
 
-    #[doc(hidden)]
     pub fn has_servers(&self) -> bool {
         false
     }
@@ -56,7 +55,6 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
-    #[doc(hidden)]
     pub fn reconfigure(&mut self, _: &Settings<'_>) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}

@@ -128,16 +128,12 @@ pub(super) async fn run(servers: Servers, uplinks: UplinkTable) -> Option<Survey
     Some(Survey { block: samples.block(), is_independent, tests_mapping, allocation, last })
 }
 
-/// Creates a non-blocking socket, for which the NAT has no mapping yet.
+/// Creates a non-blocking socket, for which the NAT has no mapping yet. It is bound to the network interface
+/// that `uplinks` selects for `to`.
 ///
 /// # Errors
 /// If the kernel cannot create or configure the socket.
-pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
-    socket_by(to, &UplinkTable::default())
-}
-
-/// Like [`socket`], but binds the socket to the network interface that `uplinks` selects for `to`.
-pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
+pub(crate) fn socket(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     if let Egress::Uplink(exit) = uplinks.lookup(to, None) {
         socket2::SockRef::from(&socket).bind_device_by_index_v4(Some(exit.interface))?;
@@ -283,7 +279,7 @@ impl Requests {
         let Servers { first, second, tests_mapping } = self.servers;
         let start = self.mapped.len();
         for _ in 0..count {
-            self.sockets.push(socket_by(first.server.ip(), uplinks).ok()?);
+            self.sockets.push(socket(first.server.ip(), uplinks).ok()?);
             for server in [first.server, second.server] {
                 self.send_request(self.mapped.len(), server, None);
                 self.mapped.push(NO_RESPONSE);

@@ -7,7 +7,7 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use super::{ChangeRequest, Family, block::Block};
@@ -157,11 +157,6 @@ impl Verdict {
         self.fresh_until().is_some_and(|until| now < until)
     }
 
-    /// Returns the time since the mapping was last determined.
-    pub fn age(&self, now: Instant) -> Option<Duration> {
-        self.mapping_at.map(|at| now.saturating_duration_since(at))
-    }
-
     /// Whether another verdict has the same conclusions, regardless of the evidence.
     pub fn agrees_with(&self, other: &Verdict) -> bool {
         let results = |verdict: &Verdict| {
@@ -213,11 +208,6 @@ impl Evidence {
         }
         self.observations.clear();
         self.tests.clear();
-    }
-
-    /// Forgets all results, for use in a different network.
-    pub fn forget(&mut self) {
-        *self = Evidence::new(self.family);
     }
 
     /// Adds an observation, keeping them in the order of the requests. Only those of the farthest servers are
@@ -399,6 +389,8 @@ fn preserves_port(observations: &[Observation]) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::tests::socket_addr as addr;
 
@@ -558,7 +550,7 @@ mod tests {
             (verdict.mapping, verdict.filtering),
             (Mapping::EndpointIndependent, Filtering::AddressDependent)
         );
-        assert_eq!(verdict.age(later), Some(limits::STUN_BEHAVIOUR / 2));
+        assert_eq!(verdict.mapping_at, Some(later - limits::STUN_BEHAVIOUR / 2));
         assert_eq!(verdict.external, [addr("203.0.113.1:2000")]);
 
         let too_late = start + limits::STUN_BEHAVIOUR;

@@ -65,11 +65,9 @@ pub struct Behaviour {
     /// The IP addresses that answered when DNS names were dialled.
     resolved_names: ResolvedNames,
     /// The circuit limits that each connected relay last announced.
-    #[doc(hidden)]
     pub announced: Vec<(PeerId, CircuitLimit)>,
     /// Dials of relays that this behaviour has started. The node drains this list into its `paths` module,
     /// which watches whether QUIC works. So it stays empty in builds without QUIC.
-    #[doc(hidden)]
     pub begun: Vec<(ConnectionId, Multiaddr)>,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
@@ -150,7 +148,6 @@ impl Behaviour {
     }
 
     /// Returns the shared table in which the DNS transport records the addresses that names resolved to.
-    #[doc(hidden)]
     pub fn resolved_names(&self) -> ResolvedNames {
         self.resolved_names.clone()
     }
@@ -200,7 +197,6 @@ impl Behaviour {
     }
 
     /// Records whether a relay serves only the members of its own private rooms, instead of all peers.
-    #[doc(hidden)]
     pub fn set_for_members(&mut self, relay: &PeerId, is_for_members: bool) {
         self.reservations.set_for_members(relay, is_for_members);
     }
@@ -224,7 +220,6 @@ impl Behaviour {
 
     /// Cancels the backoff of the connected relays, because a relay that has refused this node may serve it
     /// now.
-    #[doc(hidden)]
     pub fn retry_connected(&mut self, now: Instant) {
         for relay in self.connections.keys() {
             self.reservations.on_reached(relay, now);

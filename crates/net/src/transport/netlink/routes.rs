@@ -43,7 +43,6 @@ fn gateway(family: u8) -> io::Result<Option<Gateway>> {
 }
 
 /// Where the kernel delivers the packets to an address.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
     OtherMachine,
@@ -57,7 +56,6 @@ pub enum Destination {
 ///
 /// # Errors
 /// Fails if there is no route, or if netlink is not available.
-#[doc(hidden)]
 pub fn destination(ip: IpAddr) -> io::Result<Destination> {
     let (family, address) = match ip.to_canonical() {
         // Connecting to the unspecified address reaches loopback.

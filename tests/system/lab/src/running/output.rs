@@ -52,7 +52,11 @@ impl<T: Send + 'static> Output<T> {
     }
 
     /// Takes the first line that fits, among those passed over before and those still to come.
-    pub fn wait(&mut self, deadline: Instant, mut fits: impl FnMut(&T) -> bool) -> Result<T, RecvTimeoutError> {
+    pub fn wait(
+        &mut self,
+        deadline: Instant,
+        mut fits: impl FnMut(&T) -> bool,
+    ) -> Result<T, RecvTimeoutError> {
         if let Some(line) = self.take(&mut fits) {
             return Ok(line);
         }

@@ -145,20 +145,17 @@ struct TickActions {
 
 impl Traversal {
     /// Returns this node's IPv4 NAT, if STUN has classified it.
-    #[doc(hidden)]
     pub fn nat(&self) -> Option<Nat> {
         self.hole_punch.udp.nat
     }
 
     /// Starts an approach, or advances it to its next stage. The next [`Self::poll_approaches`] sends the
     /// first packets.
-    #[doc(hidden)]
     pub fn approach(&mut self, approach: Approach, now: Instant) {
         self.approaches.add(approach, now);
     }
 
     /// Runs the ticks that are due, and removes finished approaches.
-    #[doc(hidden)]
     pub fn poll_approaches(
         &mut self,
         now: Instant,
@@ -315,7 +312,7 @@ impl Attempt {
         if self.opener_ttl == 0 {
             self.opener_ttl = limits::OPENER_HOPS;
             self.scout = self.approach.targets().find(SocketAddr::is_ipv4).and_then(|to| {
-                let socket = survey::socket_by(to.ip(), uplinks).ok()?;
+                let socket = survey::socket(to.ip(), uplinks).ok()?;
                 socket.connect(to).ok().map(|()| socket)
             });
         } else if let Some(scout) = &self.scout

@@ -71,7 +71,6 @@ pub enum Part {
 impl Nat {
     /// Whether two nodes can punch their NATs with no relayed connection between them. For that, one NAT has
     /// to use the same port for all destinations. Returns `None` if the answer depends on an unknown NAT.
-    #[doc(hidden)]
     pub fn can_punch(own: Option<Nat>, other: Option<Nat>) -> Option<bool> {
         match (own, other) {
             (Some(Nat::EndpointIndependent { .. }), _) | (_, Some(Nat::EndpointIndependent { .. })) => {

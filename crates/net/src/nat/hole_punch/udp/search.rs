@@ -48,7 +48,7 @@ pub(super) async fn search(
             let socket_index = sent / ports.len();
             let port = ports[sent % ports.len()];
             if socket_index == sockets.len() {
-                sockets.push(survey::socket_by(ip.into(), uplinks)?);
+                sockets.push(survey::socket(ip.into(), uplinks)?);
             }
             // A probe that cannot be sent does not matter: most of them are lost anyway.
             let _ = sockets[socket_index].send_to(&probe, SocketAddr::from((ip, port)));

@@ -53,7 +53,6 @@ const SIZE_BITS: u32 = 12;
 
 impl Nat {
     /// Encodes kind, address, port and step, as in a hello.
-    #[doc(hidden)]
     pub fn to_bytes(self) -> [u8; 9] {
         let (kind, port, step) = match self {
             Nat::EndpointIndependent { addr } => (ENDPOINT_INDEPENDENT, addr.port(), PROBES_BLOCKS),
@@ -72,7 +71,6 @@ impl Nat {
     }
 
     /// Decodes the result of [`Self::to_bytes`]. Returns `None` for invalid bytes, including all zeros.
-    #[doc(hidden)]
     pub fn from_bytes([kind, a, b, c, d, p0, p1, s0, s1]: [u8; 9]) -> Option<Self> {
         let ip = Ipv4Addr::new(a, b, c, d);
         let port = u16::from_be_bytes([p0, p1]);

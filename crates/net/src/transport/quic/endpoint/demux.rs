@@ -141,7 +141,7 @@ impl Datagrams {
     }
 
     /// Returns the uplink table of these sockets, for further sockets of the same node.
-    pub(crate) fn uplinks(&self) -> &UplinkTable {
+    pub fn uplinks(&self) -> &UplinkTable {
         &self.sockets.uplinks
     }
 
