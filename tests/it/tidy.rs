@@ -148,6 +148,27 @@ fn nothing_prints_or_starts_threads_without_a_result() {
     }
 }
 
+/// A word in italics is being defined there.
+#[test]
+fn each_word_is_defined_once() {
+    let mut defined = BTreeMap::new();
+    for (path, _) in sources(&PRODUCT) {
+        let source = read(&path);
+        for comment in source.lines().filter(|line| line.trim_start().starts_with("//")) {
+            for rest in comment.split(" *").skip(1) {
+                let Some((word, _)) = rest.split_once('*') else { continue };
+                if word.starts_with(char::is_alphabetic)
+                    && word.chars().all(|c| c.is_alphabetic() || c == ' ')
+                {
+                    let first = defined.entry(word.to_lowercase()).or_insert_with(|| path.clone());
+                    assert_eq!(*first, path, "'{word}' is defined in two files");
+                }
+            }
+        }
+    }
+    assert!(defined.len() > 50, "this test sees only {defined:?}");
+}
+
 #[test]
 fn functions_stay_short() {
     for (path, code) in sources(&["src", "crates", "tests", "bench"]) {

@@ -284,7 +284,11 @@ fn a_reference_travels_beside_empty_bytes_and_no_value_passes_for_one() {
         let sealed = travel(&data);
         let has = |part: &[u8]| sealed.windows(part.len()).any(|window| window == part);
         assert!(!has(&data.bytes[..16]), "the mark stays in this process");
-        assert_eq!(has(b"\x4a\x06$batch"), !is_retained, "the subject that 0.2 reads");
+        assert_eq!(
+            has(b"\x4a\x06$batch"),
+            !is_retained,
+            "the subject that a build without large payloads reads"
+        );
         data.bytes = large.encode();
         travel(&data);
         assert!(data.large().is_none());

@@ -25,7 +25,7 @@ pub(crate) fn file(input: &[u8]) -> bool {
 pub(crate) fn files() -> Vec<Vec<u8>> {
     let (hash, peer) = (hash_of(b"seed"), key(1).public().to_peer_id());
     let leaves = format!(
-        "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.5\n"
+        "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.6\n"
     );
     vec![leaves.into(), b"warren hub 1\nname attic\nhistory on\nformer 3fa2c01b\n".into()]
 }
@@ -57,7 +57,7 @@ pub(crate) fn streams() -> Vec<Vec<u8>> {
     let greeting = Greeting {
         name: "cellar".into(),
         seed: b"seed".into(),
-        version: "0.5".into(),
+        version: "0.6".into(),
         ..Greeting::default()
     };
     let message = BridgedMessage {

@@ -20,7 +20,7 @@ fn registry(invitation: &str, names: &[&str]) -> Registry {
     let mut text =
         format!("warren leaves 1\ninvitation den 3fa2c01b sensor {invitation} {} 9\n", hash_of(b"seed"));
     for (number, name) in names.iter().enumerate() {
-        text += &format!("leaf den 3fa2c01b sensor {name} {} 0.5\n", peer(number));
+        text += &format!("leaf den 3fa2c01b sensor {name} {} 0.6\n", peer(number));
     }
     let mut registry = Registry::default();
     assert!(registry.read(text.as_bytes()));

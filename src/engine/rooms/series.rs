@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(
             crate::engine::rooms::envelope::Body::Said(Content::Data(batch.clone())).messages(),
             1,
-            "as in 0.2"
+            "a series counts as one message"
         );
         batch.bytes.pop();
         assert_eq!(batch.values().count(), 1);

@@ -443,7 +443,7 @@ mod tests {
 
     #[test]
     fn the_number_of_a_run_is_in_the_agent_version() {
-        assert_eq!(boot_id("warren/0.1.0 0000002a"), Some(42));
-        assert_eq!([boot_id("warren/0.1.0"), boot_id("other/1 0000002a")], [None; 2]);
+        assert_eq!(boot_id("warren/0.6.0 0000002a"), Some(42));
+        assert_eq!([boot_id("warren/0.6.0"), boot_id("other/1 0000002a")], [None; 2]);
     }
 }

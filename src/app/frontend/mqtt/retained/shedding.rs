@@ -1,6 +1,6 @@
 //! Frees retained payloads when memory is short.
 //!
-//! The broker's copy then keeps only the hash of a payload, which is called *shedding* it. The room still has
+//! The broker's copy then keeps only the hash of a payload: it sheds the payload. The room still has
 //! the payload, and `broker/restoring.rs` fetches it when a client needs it.
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! A lookup asks the closest nodes that it knows, and their answers name closer nodes, which it asks in turn.
 //! Distance is the XOR of two IDs, so a closer node shares more leading bits with the slot.
 //!
-//! This module decides which nodes to trust, what to do about *late* nodes, whose answers are overdue, and
+//! This module decides which nodes to trust, what to do about late nodes, whose answers are overdue, and
 //! whether the lookup has reached the nodes closest to the slot. A lookup that has not is *far*.
 
 use std::{net::SocketAddr, time::Instant};

@@ -266,7 +266,7 @@ fn predictions(last: u16, step: i16) -> Vec<u16> {
 /// let other hosts have taken `d` and `e` further ports since those were observed:
 ///
 /// ```text
-///   packet k of the probing peer:  from port a+d+k  to port b+k+x     (x is the *offset*, a guess)
+///   packet k of the probing peer:  from port a+d+k  to port b+k+x     (x is the offset, a guess)
 ///   packet m of the other peer:    from port b+e+m  to port a+m
 ///   they match if m = d+k and k+x = e+m, that is, if x = d+e
 /// ```
