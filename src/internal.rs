@@ -56,7 +56,7 @@ pub mod limits {
                 CANDIDATE_DIALS, CANDIDATES, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
             },
             rooms::{
-                history::limits::{HISTORY_EXCHANGES, HISTORY_FILES},
+                history::limits::HISTORY_EXCHANGES,
                 limits::{ENVELOPE_BYTES, PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
                 private::limits::PRIVATE_MEMBERS,
             },

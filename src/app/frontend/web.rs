@@ -30,6 +30,7 @@ use sha1::{Digest, Sha1};
 use smol::Executor;
 
 // For `tests/fuzz`.
+#[cfg(any(test, feature = "internal"))]
 pub use self::socket::{Frames, Next};
 use self::{compact::include_compact, sites::Sites, token::Token};
 use super::{

@@ -121,6 +121,7 @@ fn token_payload(mailbox: &PeerId) -> Vec<u8> {
 
 /// Signs a direct message. Returns `None` if the key cannot sign, or the peer ID is longer than that of any
 /// key.
+#[cfg(any(test, feature = "internal"))]
 pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
     sign_with_header(key, to, nick, (time, &Header::default()), text)
 }

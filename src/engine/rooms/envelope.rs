@@ -333,6 +333,7 @@ const DOMAIN: &[u8] = b"warren-envelope:";
 
 /// Encodes and signs a message. The caller must refuse contents larger than [`TEXT_BYTES`], because peers
 /// reject such an envelope.
+#[cfg(any(test, feature = "internal"))]
 pub fn seal(
     key: &Keypair,
     room: &Room,

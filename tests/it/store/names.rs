@@ -8,7 +8,6 @@ use prost::Message as _;
 use warren::internal::{
     Timestamp,
     history::{Hello, Pass},
-    limits,
 };
 use warren_net::internal::discovery::dht_query::{DhtQuery, RoomKey};
 use warren_sim::in_virtual_time;
@@ -174,8 +173,8 @@ fn a_closed_room_shares_no_history_and_keeps_its_own_on_the_disk() {
     ada.hear("among us");
     stop(ada);
     drop(bob);
-    // With so many files, the next write replaces all of them.
-    for number in 2..=limits::HISTORY_FILES + 2 {
+    // More files than their writers ever left.
+    for number in 2..=34 {
         fs::write(home.path(&format!("rooms/{number:08}.log")), "warren history 1\n").expect("written");
     }
     let (keys, backup) = (home.path("private-rooms"), home.dir.path("backup"));

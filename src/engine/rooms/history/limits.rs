@@ -72,9 +72,6 @@ pub(crate) const HISTORY_STEPS: usize = 64;
 /// writes an hour, and none in a silent room.
 pub(crate) const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 
-/// The number of files from which on the writers of the format that `disk.rs` imports compacted them.
-pub const HISTORY_FILES: usize = 32;
-
 /// Maximum number of messages by which a page may exceed its limit in order to include all messages of its
 /// last millisecond. An author chooses its timestamps, and could otherwise have a whole history unpacked at
 /// once. This many messages take some 8 MB, beside their texts.

@@ -497,6 +497,7 @@ impl Access {
     }
 
     /// Like [`Self::seal`], without the proof that this node was invited. For tests.
+    #[cfg(any(test, feature = "internal"))]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let view = self.member_view().ok_or(FrameError::Keeper)?;
         view.ring.current().seal(time, true, &FramePlaintext { envelope, admission: None }.encode_to_vec())

@@ -200,6 +200,7 @@ impl KnownRoom {
         }
     }
 
+    #[cfg(any(test, feature = "internal"))]
     pub(super) fn into_access(self) -> Option<Access> {
         match self.status {
             RoomStatus::Open(access) => Some(*access),

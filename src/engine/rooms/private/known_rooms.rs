@@ -81,6 +81,7 @@ impl KnownRooms {
     }
 
     /// Returns the keys and state of each room to which this node has access.
+    #[cfg(any(test, feature = "internal"))]
     pub(super) fn into_readable(self) -> Vec<Access> {
         self.0.into_values().filter_map(KnownRoom::into_access).collect()
     }

@@ -73,6 +73,7 @@ pub(in crate::engine::rooms::private) struct Issued {
 impl Access {
     /// Applies a change as an owner, and returns the new notice. Returns `None` if there is nothing to
     /// change.
+    #[cfg(any(test, feature = "internal"))]
     pub fn change(
         &self,
         change: &Change,

@@ -110,7 +110,7 @@ impl<'a> RosterEditor<'a> {
         }
         self.membership.privacy.private_rooms.edit(room, self.clocks.tick(), &mut |amendment| {
             for peer in peers {
-                amendment.remove(peer);
+                amendment.apply(&Change::Remove(*peer), None)?;
             }
             Ok(())
         })?;

@@ -20,7 +20,7 @@ use super::{SmallDisk, Tally, launch};
 use crate::author::{Author, now, room};
 
 /// Files that a node finds.
-const FILES: [usize; 2] = [3, limits::HISTORY_FILES];
+const FILES: [usize; 2] = [3, 32];
 
 /// Messages of each.
 const OF_FILE: usize = 2;
