@@ -89,6 +89,7 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     count: Vec<String> = value().short('c');
     delete: bool = switch();
     dir: Vec<String> = value();
+    r#for: Vec<String> = value();
     force: bool = switch();
     json: bool = switch();
     keep: Vec<String> = value();

@@ -66,7 +66,7 @@ pub(super) fn configurations() -> Vec<Vec<u8>> {
         "port 4001\ncircuit-mib 8\ncircuit-minutes 2h\nallow-origin https://example.org\n",
         "web 8080\nweb-host https://chat.example.org\n",
         "history /srv/history\nkeep-disk 2G\nsync lazy\nkeep forever\nmetered\n",
-        &format!("den\n{}\n{}\n", &INVITATION[..70], &INVITATION[70..]),
+        &format!("den\n{INVITATION}\n"),
     ]);
     files.push("\u{feff}room den\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect());
     files
