@@ -5,6 +5,7 @@
 //! | A handshake gets no answer | Try the other transport, and then the HTTP proxy | [`detours`] |
 //! | QUIC is slow under load | Compare it with TCP, and treat QUIC as blocked if TCP wins | [`trial`] |
 //! | A host is lost | *Knock* by TCP until it answers again | [`outages`] |
+//! | A host is down | Dial it by TCP more often than its back-off allows | [`absences`] |
 //! | A relay has a quota | Move to a relay that has none, or that does not throttle | [`relays`] |
 //! | A contact is only relayed | Dial its private addresses | [`Paths::on_introduced`] |
 //!
@@ -13,6 +14,7 @@
 //!
 //! A *knock* is a TCP connection attempt that only tests whether a host answers.
 
+mod absences;
 mod detours;
 mod limits;
 mod outages;
@@ -38,6 +40,7 @@ use libp2p::{
 use smol::future;
 
 use self::{
+    absences::Absences,
     detours::{Detours, Step, other_transport},
     outages::{Due, Outages},
     relays::Moves,
@@ -52,6 +55,7 @@ use crate::{
     },
     net::{
         connections::{dial_error::describe, upkeep::PING},
+        named_hosts::NamedHost,
         protocols::{Protocol, StreamEvent, Streams},
         resolved::ResolvedNames,
         scope,
@@ -79,12 +83,16 @@ pub(crate) struct Paths {
     detours: Detours,
     /// Schedules the knocks at lost hosts.
     outages: Outages,
+    /// Schedules the dials of hosts that are down.
+    absences: Absences,
+    /// The reports of stalls, until the connection manager takes them.
+    pub(crate) stalls: Vec<PathReport>,
     /// The running trial, and the addresses for which QUIC is blocked.
     replacing: Replacing,
     /// Spaces the attempts to move a connection to another relay.
     moves: Moves,
-    /// Relayed peers, and their private addresses that were not dialled yet.
-    private_addrs: Vec<(PeerId, Vec<Multiaddr>)>,
+    /// The private addresses of relayed peers.
+    private_addrs: Vec<PrivateAddresses>,
     /// The dials under way, whose number the swarm limits.
     dials: Vec<ExtraDial>,
     /// The host and the error of the latest dial through the proxy, if that has failed.
@@ -101,6 +109,13 @@ pub(crate) struct Paths {
     tasks: Protocol<Option<Event>>,
     /// The settings for outgoing connections, with the HTTP proxy and the uplinks.
     outbound: Outbound,
+}
+
+struct PrivateAddresses {
+    peer: PeerId,
+    addrs: Vec<Multiaddr>,
+    /// Whether they have been dialled since either end has changed its network.
+    are_dialled: bool,
 }
 
 /// A dial that this subsystem has started.
@@ -134,6 +149,8 @@ impl Paths {
         Paths {
             detours: Detours::default(),
             outages: Outages::default(),
+            absences: Absences::default(),
+            stalls: Vec::new(),
             replacing: Replacing::new(handshakes.clone(), Instant::now()),
             moves: Moves::default(),
             private_addrs: Vec::new(),
@@ -183,7 +200,12 @@ impl Paths {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let all = [self.detours.next_timeout(), self.outages.next_timeout(), self.replacing.next_timeout()];
+        let all = [
+            self.detours.next_timeout(),
+            self.outages.next_timeout(),
+            self.absences.next_timeout(),
+            self.replacing.next_timeout(),
+        ];
         all.into_iter().flatten().min()
     }
 
@@ -215,22 +237,62 @@ impl Paths {
                 }
             }
         }
-        // Dial the private addresses of contacts. The emptied entry stays, so that they are dialled only
-        // once.
         let is_contact = |peer: &PeerId| rooms.membership().contact_name(peer).is_some();
-        while let Some((_, addrs)) =
-            self.private_addrs.iter_mut().find(|(peer, addrs)| !addrs.is_empty() && is_contact(peer))
+        // Hole punching dials the addresses in this machine's own networks.
+        let is_elsewhere = |addr: &&Multiaddr| {
+            scope::ip_of(addr).is_some_and(|ip| !connections.book.networks().is_on_link(ip))
+        };
+        while let Some(entry) =
+            self.private_addrs.iter_mut().find(|entry| !entry.are_dialled && is_contact(&entry.peer))
         {
-            let addrs = std::mem::take(addrs);
+            entry.are_dialled = true;
+            let addrs =
+                entry.addrs.iter().filter(is_elsewhere).take(MAX_PRIVATE_ADDRESSES).cloned().collect();
             self.dial(addrs, None, network);
         }
         self.review_timeout(connections, network, now);
         self.replacing.poll(&connections.table, now);
     }
 
+    pub(crate) fn is_absence_due(&self, now: Instant) -> bool {
+        self.absences.next_timeout().is_some_and(|due| due <= now)
+    }
+
+    /// Dials those of the configured `hosts` that are down. Call it if [`Self::is_absence_due`].
+    pub(crate) fn dial_absent(
+        &mut self,
+        hosts: &[NamedHost],
+        connections: &Connections,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        let addrs = self.absences.poll(hosts, connections.book.is_metered, now);
+        // An unanswered dial repeats its packet by itself.
+        if !self.has_tcp || !self.dials.is_empty() {
+            return;
+        }
+        for addr in addrs {
+            let is_connected = scope::peer_of(&addr).is_some_and(|peer| connections.table.has(&peer));
+            let is_knocking = self.outages.is_knocking(&addr)
+                || other_transport(&addr).is_some_and(|quic| self.outages.is_knocking(&quic));
+            if !is_connected && !is_knocking {
+                self.dial(vec![addr], None, network);
+            }
+        }
+    }
+
+    /// Handles a move of this machine, after which the paths that have failed are worth another try.
+    pub(crate) fn on_moved(&mut self, now: Instant) {
+        self.replacing.on_moved(now);
+        for entry in &mut self.private_addrs {
+            entry.are_dialled = false;
+        }
+    }
+
     /// Notes that a regular dial of a bootstrap peer or relay is under way.
     pub(crate) fn on_dialing(&mut self, id: ConnectionId, addrs: &[Multiaddr], now: Instant) {
         self.detours.on_dial(id, addrs, &self.outages, now);
+        self.absences.on_dial(now);
     }
 
     /// Handles a new connection. If it leads through the proxy, `addr` is replaced by the peer's own address.
@@ -280,32 +342,36 @@ impl Paths {
 
     /// Handles the addresses that a peer has announced.
     ///
-    /// A private address outside this machine's networks may be behind the next router. It is dialled once,
+    /// A private address outside this machine's networks may be behind the next router. It is dialled once in each network,
     /// if the peer is relayed and is or becomes a contact. A stranger must not be able to direct this node's
     /// dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
-        let is_listed = self.private_addrs.iter().any(|(other, _)| *other == peer);
-        if is_listed || !connections.table.is_relayed(&peer) {
+        if !connections.table.is_relayed(&peer) {
             return;
         }
         let mut private_addrs = Vec::new();
         for addr in addrs {
             let Some(IpAddr::V4(ip)) = scope::ip_of(addr) else { continue };
-            let is_in_other_private_network =
-                ip.is_private() && !connections.book.networks().is_on_link(ip.into());
-            if !is_in_other_private_network || !scope::is_transport_address(addr) {
+            if !ip.is_private() || !scope::is_transport_address(addr) {
                 continue;
             }
-            if private_addrs.len() < MAX_PRIVATE_ADDRESSES
+            if private_addrs.len() < 2 * MAX_PRIVATE_ADDRESSES
                 && let Ok(addr) = addr.clone().with_p2p(peer)
             {
                 private_addrs.push(addr);
             }
         }
+        let is_known = |entry: &PrivateAddresses| {
+            entry.peer == peer && private_addrs.iter().all(|addr| entry.addrs.contains(addr))
+        };
+        if self.private_addrs.iter().any(is_known) {
+            return;
+        }
+        self.forget_private_addrs(peer);
         if self.private_addrs.len() == limits::ENTRIES {
             self.private_addrs.remove(0);
         }
-        self.private_addrs.push((peer, private_addrs));
+        self.private_addrs.push(PrivateAddresses { peer, addrs: private_addrs, are_dialled: false });
     }
 
     /// Handles the loss of the last connection to a peer, before the peer is removed from the connection
@@ -364,8 +430,6 @@ impl Paths {
     }
 
     fn forget_private_addrs(&mut self, peer: PeerId) {
-        if let Some(at) = self.private_addrs.iter().position(|(other, _)| *other == peer) {
-            self.private_addrs.remove(at);
-        }
+        self.private_addrs.retain(|entry| entry.peer != peer);
     }
 }

@@ -16,6 +16,7 @@ mod liveness;
 mod peer_records;
 mod pruner;
 mod settings;
+mod stalls;
 
 use std::time::Instant;
 
@@ -142,6 +143,9 @@ pub(crate) struct Connections {
     replacements: Vec<liveness::Replacement>,
     /// Extra dials of peers that were lost a moment ago, and may be back at their relays.
     comebacks: comebacks::Comebacks,
+    /// Direct connections that have stalled, and are being replaced.
+    stalls: stalls::Stalls,
+    pub(crate) network_news: NetworkNews,
     mesh_check: MeshCheck,
     /// Detects two nodes that run with the same key.
     pub(crate) same_key: SameKey,
@@ -158,6 +162,15 @@ const AGENT_CHARS: usize = 64;
 /// Whether the build has [`comebacks`]. They do not use STUN: that feature only stands for "not one of the
 /// smallest builds", which omit them to save space.
 const HAS_COMEBACKS: bool = features::STUN.is_built;
+
+/// What NAT traversal has yet to learn about this machine's network. The node takes it after each poll.
+#[derive(Default)]
+pub(crate) struct NetworkNews {
+    /// Whether the machine has other addresses or routes to the Internet, or has slept.
+    pub(crate) has_moved: bool,
+    /// Whether a connection has stalled, for which a new public address may be the reason.
+    pub(crate) is_address_in_doubt: bool,
+}
 
 /// The state of the periodic check of the connections that carry this node's messages.
 #[derive(Default)]
@@ -300,6 +313,8 @@ impl Connections {
             next_host_check: None,
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
+            stalls: stalls::Stalls::default(),
+            network_news: NetworkNews::default(),
             mesh_check: MeshCheck::default(),
             same_key: SameKey::new(streams, settings.faults),
             streams: streams.clone(),
@@ -345,9 +360,14 @@ impl Connections {
     /// Returns when [`Self::poll`] has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
-        let comeback = self.comebacks.next_timeout();
-        let others =
-            [self.table.next_due(), self.full_check_due, self.mesh_check.due, self.lease_due, comeback];
+        let others = [
+            self.table.next_due(),
+            self.full_check_due,
+            self.mesh_check.due,
+            self.lease_due,
+            self.comebacks.next_timeout(),
+            self.stalls.next_timeout(),
+        ];
         let dials = if self.is_static { None } else { self.next_dial_at };
         always.into_iter().chain(others).flatten().chain(dials).min()
     }
@@ -364,6 +384,7 @@ impl Connections {
         if features::PRIVATE.is_built {
             self.hurry_key_holders(rooms, now);
         }
+        self.check_all(now);
         self.dial_bootstraps(network, now);
         self.poll_leases(network, now);
         if egress::IS_BUILT {
@@ -372,7 +393,9 @@ impl Connections {
         if HAS_COMEBACKS {
             self.poll_comebacks(network, now);
         }
-        self.check_all(now);
+        if features::QUIC.is_built {
+            self.poll_stalls(network, now);
+        }
         self.check_mesh(messages.0, network, now);
         self.checks.poll();
         self.close_surplus(messages, network, now);
@@ -579,7 +602,7 @@ impl Connections {
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
-        let is_alive = is_alive || entry.may_sleep();
+        let is_alive = is_alive || entry.may_sleep() || stalls::is_judged_by_stalls(entry, id);
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
         // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
         if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
@@ -589,11 +612,19 @@ impl Connections {
         if is_echoed {
             self.find_same_key(peer);
         } else if !is_alive {
-            logs::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
-            connection.is_closing = true;
-            self.dead_connections.add(&connection.addr);
-            network.close(id);
+            self.close_dead(peer, id, network);
         }
+    }
+
+    /// Closes a connection on which the peer does not answer.
+    fn close_dead(&mut self, peer: PeerId, id: ConnectionId, network: &mut dyn Network) {
+        let entry = self.table.peers.get_mut(&peer);
+        let Some(connection) = entry.and_then(|entry| entry.connections.get_mut(&id)) else { return };
+        logs::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
+        connection.is_alive = false;
+        connection.is_closing = true;
+        self.dead_connections.add(&connection.addr);
+        network.close(id);
     }
 
     /// Reports a peer whose connections lead to two different nodes that run with the same key.
@@ -619,6 +650,9 @@ impl Connections {
             connection.boot_id = boot_id(&info.agent_version);
             is_first_introduction = !connection.is_identified;
             connection.is_identified = true;
+        }
+        if boot_id(&info.agent_version).is_some_and(|boot_id| self.book.set_boot_id(peer, boot_id)) {
+            self.bootstraps.on_restarted(&peer);
         }
         // The peer may have opened this connection because an older one is dead. Connection IDs increase.
         if is_first_introduction {

@@ -21,6 +21,7 @@ mod presence;
 mod queued_messages;
 mod readers;
 mod receipts;
+mod redials;
 mod restarts;
 mod retained_space;
 mod retained_versions;

@@ -1,4 +1,4 @@
-//! Paths that turn bad in one direction. tests/system/paths plays these scenes with real NATs.
+//! Paths that turn bad or die. tests/system/paths and bench/recovery play such scenes with real NATs.
 
 use std::time::Duration;
 
@@ -63,6 +63,20 @@ impl Tunnel {
             returned += world.read(client).len();
         }
     }
+
+    /// Keeps the tunnel busy for some seconds with small packets.
+    fn chat(&self, world: &mut World) {
+        for _ in 0..10 {
+            self.echo(world, 10, seconds(1));
+            world.run_for(seconds(1) / 2);
+        }
+    }
+
+    /// Whether either end has lost its direct connection since `time`.
+    fn has_lost_path(&self, world: &World, time: Duration) -> bool {
+        let mut events = [self.near, self.far].into_iter().flat_map(|machine| world.node_events(machine));
+        events.any(|event| event.time >= time && (event.is("peer_path") || event.is("peer_disconnected")))
+    }
 }
 
 /// Starts `warren relay`, and returns its QUIC address.
@@ -104,4 +118,60 @@ fn a_tunnel_leaves_quic_when_large_datagrams_vanish_on_the_way_in() {
             recovers_from(world, |link| link.largest_datagram = 1172)
         });
     }
+}
+
+#[test]
+fn a_tunnel_continues_through_the_relay_soon_after_its_direct_path_has_died() {
+    simulate(|world| {
+        let tunnel = Tunnel::start(world);
+        world.cut(tunnel.near, tunnel.far);
+        tunnel.echo(world, 10, seconds(3));
+    });
+}
+
+#[test]
+fn a_node_that_only_receives_notices_that_a_flow_has_stopped() {
+    simulate(|world| {
+        let tunnel = Tunnel::start(world);
+        tunnel.chat(world);
+        let began = world.now();
+        world.cut(tunnel.near, tunnel.far);
+        world.run_for(seconds(6));
+        assert!(tunnel.has_lost_path(world, began), "nobody has noticed");
+        tunnel.echo(world, 10, seconds(1));
+    });
+}
+
+#[test]
+fn a_busy_direct_path_survives_a_short_outage() {
+    simulate(|world| {
+        let tunnel = Tunnel::start(world);
+        let began = world.now();
+        for outage in [2, 4, 6] {
+            tunnel.chat(world);
+            world.set_isolated(tunnel.near, true);
+            let client = world.connect_to_port(tunnel.near, FORWARDED_PORT).expect("the node listens");
+            world.write(client, b"x");
+            world.run_for(seconds(outage));
+            world.set_isolated(tunnel.near, false);
+            world.run_for(seconds(20));
+        }
+        assert!(!tunnel.has_lost_path(world, began));
+    });
+}
+
+#[test]
+fn a_direct_path_that_becomes_slow_is_not_taken_for_a_dead_one() {
+    simulate(|world| {
+        let tunnel = Tunnel::start(world);
+        let began = world.now();
+        for other in [tunnel.relay, tunnel.far] {
+            world.change_link(tunnel.near, other, |link| link.delay = Duration::from_millis(800));
+        }
+        for _ in 0..5 {
+            tunnel.echo(world, 1000, seconds(10));
+            world.run_for(seconds(10));
+        }
+        assert!(!tunnel.has_lost_path(world, began));
+    });
 }

@@ -21,7 +21,7 @@ pub mod stun;
 pub mod uplink_report;
 pub mod uplinks;
 
-use std::{task::Poll, time::Instant};
+use std::{net::IpAddr, task::Poll, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair, swarm::dial_opts::DialOpts};
 use smol::future;
@@ -37,7 +37,7 @@ use crate::{
     outcomes::PunchCounter,
     outward::OuterAddresses,
     own_addresses,
-    protocols::Streams,
+    protocols::{StreamEvent, Streams},
     scope::{self, Networks},
     server_name::ServerName,
     transport::{Outbound, Side, TransportSet, egress},
@@ -88,6 +88,8 @@ pub enum Action {
     Announce,
     /// The IPv4 route to the Internet may have changed.
     Uplink(uplinks::UplinkChange),
+    /// STUN has found another public IPv4 address than before.
+    OtherPublicAddress(IpAddr),
     /// The report on the router's port mapping has changed.
     Router,
     /// STUN has classified the NAT of one IP family.
@@ -179,6 +181,9 @@ impl Traversal {
             Event::Stun(event) => {
                 hole_punch.on_stun(&event, view);
                 stun.record(event, actions);
+                if let Some(Action::OtherPublicAddress(ip)) = actions.last() {
+                    hole_punch.on_other_public_address(*ip, view.now);
+                }
                 autonat.addresses_changed();
             }
             Event::PortMapping(event) => {
@@ -194,7 +199,13 @@ impl Traversal {
             }
             Event::Uplink(change) => actions.push(Action::Uplink(change)),
             Event::AutoNat(event) => autonat.on_event(*event, view, stun, port_mapping),
-            Event::HolePunch(event) => hole_punch.on_event(event, view, metrics, actions),
+            Event::HolePunch(event) => {
+                // A peer that has moved begins its attempts at any time, and its UDP punch needs fresh ports.
+                if matches!(event, hole_punch::Event::Dcutr(StreamEvent::Done(_))) {
+                    stun.refresh();
+                }
+                hole_punch.on_event(event, view, metrics, actions);
+            }
         }
     }
 
@@ -259,6 +270,13 @@ impl Traversal {
             self.hole_punch.on_observed(addr);
             self.autonat.addresses_changed();
         }
+    }
+
+    /// Handles a sign that this machine is in another network: examines its NAT, and tries again to make the
+    /// relayed connections direct.
+    pub fn on_moved(&mut self, now: Instant) {
+        self.stun.on_listeners_changed();
+        self.hole_punch.on_moved(now);
     }
 
     /// Handles a change of uplink, which puts this node behind a different NAT.

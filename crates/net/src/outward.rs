@@ -33,10 +33,15 @@ impl Outward {
         self.0.contains(&Some(ip))
     }
 
+    /// Whether there is any route to the Internet.
+    pub(crate) fn has_route(&self) -> bool {
+        self.0 != [None; 2]
+    }
+
     /// Whether `ip` is an inner address. A machine without a route to the Internet has none, since all its
     /// peers are nearby.
     pub(crate) fn is_inner(&self, ip: IpAddr) -> bool {
-        scope::is_local(ip) && !self.has(ip) && self.0 != [None; 2]
+        scope::is_local(ip) && !self.has(ip) && self.has_route()
     }
 }
 

@@ -91,9 +91,9 @@ use libp2p::{
 };
 use warren_base::{memory, rate_limit::Rate};
 
-pub(crate) use self::with_quic::refused_peer;
 #[doc(hidden)]
 pub use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
+pub(crate) use self::with_quic::{is_quic_timeout, refused_peer};
 use self::{
     handshakes::Handshakes,
     stack::{PendingConnection, Stack},

@@ -149,7 +149,10 @@ impl Node {
                 EventKind::Observed(_) => {}
             },
             // A relay is also a STUN server.
-            BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
+            BehaviourEvent::RelayClient(relay::client::Event::Reserved { relay, .. }) => {
+                self.ask_peers_for_stun();
+                self.connections.on_reserved(relay, now);
+            }
             #[cfg(feature = "mdns")]
             BehaviourEvent::Mdns(event) => match event {
                 crate::net::discovery::mdns::Event::Found { peer, addrs } => {
@@ -209,7 +212,10 @@ impl Node {
             self.dht.set_server(true, &self.swarm);
         }
         let is_direct = !self.connections.table.is_relayed(&peer);
-        self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
+        // A circuit beside a direct connection must not end a hole punch, which replaces that connection.
+        if !(is_relayed && is_direct) {
+            self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
+        }
         self.update_exemption(peer);
         if self.connections.bootstraps.has(&peer) {
             self.ask_peers_for_stun();
@@ -437,6 +443,13 @@ impl Node {
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, message_counts, &mut self.swarm, now);
+        let news = std::mem::take(&mut self.connections.network_news);
+        if news.has_moved {
+            self.traversal.on_moved(now);
+            self.paths.with(|paths| paths.on_moved(now));
+        } else if news.is_address_in_doubt {
+            self.traversal.stun.on_listeners_changed();
+        }
         // While the key of a private room is not confirmed, the rooms need to know which peers may connect
         // soon and could be asked about it.
         if self.rooms.membership().private().has_keys_to_confirm() {
@@ -526,6 +539,9 @@ impl Node {
                 }
             }
             nat::Action::Uplink(_) => {}
+            nat::Action::OtherPublicAddress(_) => {
+                self.connections.on_other_public_address(&mut self.swarm, Instant::now())
+            }
             // The report on the router's port mapping has changed.
             nat::Action::Router => report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults),
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),

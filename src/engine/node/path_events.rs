@@ -23,6 +23,14 @@ pub(super) fn poll(
         paths.on_dialing(id, &[addr], now);
     }
     paths.poll(connections, rooms, swarm, now);
+    if paths.is_absence_due(now) {
+        let relays = swarm.behaviour().relay_client.reservations();
+        let hosts: Vec<_> = connections.bootstraps.named(now).chain(relays.named(now)).collect();
+        paths.dial_absent(&hosts, connections, swarm, now);
+    }
+    for stall in paths.stalls.drain(..) {
+        connections.on_stall(stall.peer, stall.is_void, swarm, now);
+    }
     let without_quota: Vec<PeerId> = swarm.behaviour().relay_client.reservations().without_quota().collect();
     paths.choose_relays(&without_quota, connections, swarm, now);
 }

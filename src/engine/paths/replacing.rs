@@ -90,6 +90,10 @@ impl Paths {
             self.replacing.timed_out = Some((report, now));
             return;
         }
+        if report.symptom == Symptom::Stall {
+            self.stalls.push(report);
+            return;
+        }
         let PathReport { peer, ip, symptom, .. } = report;
         let table = &connections.table;
         let is_on_local_network = connections.book.networks().is_neighbour(ip);
@@ -226,6 +230,13 @@ impl Replacing {
             Verdict::Silent | Verdict::Keep => self.pauses.pause_symptom(report.symptom, now),
         }
         None
+    }
+
+    /// Forgets what was found out about the former network.
+    pub(super) fn on_moved(&mut self, now: Instant) {
+        self.pauses = SymptomPauses::new(now);
+        self.shuns.clear();
+        self.update_transport();
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {

@@ -87,7 +87,7 @@ fn pause_index(symptom: Symptom) -> usize {
     match symptom {
         Symptom::Trickle => 0,
         Symptom::Loss => 1,
-        Symptom::Void | Symptom::Timeout => 2,
+        Symptom::Void | Symptom::Stall | Symptom::Timeout => 2,
     }
 }
 

@@ -135,6 +135,21 @@ impl Connections {
         }
     }
 
+    /// Ends the back-off of the peers that can be reached through a relay that has just made a reservation. It
+    /// may have been down for long.
+    pub(crate) fn on_reserved(&mut self, relay: PeerId, now: Instant) {
+        self.end_back_offs(&|addr| scope::relay_of(addr) == Some(relay), now);
+    }
+
+    /// Ends the back-off of all leased peers, and of the peers with an address that there is a new way to.
+    pub(super) fn end_back_offs(&mut self, has_new_way: &dyn Fn(&Multiaddr) -> bool, now: Instant) {
+        self.book.end_back_offs(has_new_way, now);
+        for leased in &mut self.streams.leases.lock().peers {
+            leased.hurry();
+        }
+        self.schedule_dials(now);
+    }
+
     pub(super) fn dial_bootstraps(&mut self, network: &mut dyn Network, now: Instant) {
         while let Some((index, addrs)) = self.bootstraps.due(now) {
             let peer = peer_of_addrs(addrs);
@@ -254,6 +269,7 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
+        self.stalls.on_dial_failure(id);
         // `comebacks` are extra dials of a peer that was just lost. Their failure must not lengthen its
         // back-off.
         if let Some(peer) = peer

@@ -1,7 +1,7 @@
 //! Decides when the connection manager checks connections by pinging them: after sleep, after a change of the
 //! network, and while they carry this node's messages.
 //!
-//! It also replaces connections when this machine switches to another uplink.
+//! It also replaces connections when this machine switches to another uplink, or gets another public address.
 
 use std::time::{Duration, Instant};
 
@@ -41,7 +41,7 @@ fn is_public_ipv4(ip: std::net::IpAddr) -> bool {
 }
 
 /// Dials a peer even if it is connected or being dialled.
-fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Option<ConnectionId> {
+pub(super) fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Option<ConnectionId> {
     let opts = DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always).build();
     let id = opts.connection_id();
     network.dial(opts).ok().map(|()| id)
@@ -53,6 +53,39 @@ impl Connections {
     pub(crate) fn on_wake(&mut self, now: Instant) {
         self.is_check_forced = true;
         self.schedule_check(now);
+    }
+
+    /// Handles a new public address, which STUN has found.
+    ///
+    /// A relay attests only the addresses at which connections began, so each relay gets a further connection.
+    /// The older one stays as long as it may carry circuits, and the pruner then closes it.
+    pub(crate) fn on_other_public_address(&mut self, network: &mut dyn Network, now: Instant) {
+        self.bootstraps.hurry(now);
+        for (peer, entry) in &self.table.peers {
+            // A QUIC connection that is dead shows that by stalling, but one over TCP does not.
+            for (id, connection) in entry.connections.iter() {
+                if !scope::is_quic(&connection.addr)
+                    && scope::ip_of(&connection.addr).is_some_and(is_public_ipv4)
+                {
+                    self.checks.request(*peer, *id, entry.rtt);
+                }
+            }
+            let is_own_relay = entry.is_relay && (self.bootstraps.has(peer) || network.is_relay_in_use(peer));
+            let is_being_replaced = self.replacements.iter().any(|replacement| replacement.relay == *peer);
+            let Some(addr) = entry.dialled.clone() else { continue };
+            if !is_own_relay || is_being_replaced || scope::is_circuit(&addr) {
+                continue;
+            }
+            // Make room, or a few moves with a lasting circuit would use up the connections to one peer. That
+            // circuit is most likely on the oldest one.
+            let oldest = entry.connections.keys().min().copied();
+            for id in
+                entry.connections.keys().filter(|id| Some(**id) != oldest && entry.connections.len() > 2)
+            {
+                network.close(*id);
+            }
+            redial(*peer, vec![addr], network);
+        }
     }
 
     /// Handles a switch to another uplink.
@@ -173,6 +206,12 @@ impl Connections {
         }
         self.last_full_check_at = Some(now);
         let affects_other_networks = self.network_watch.has_moved() || is_check_forced;
+        if affects_other_networks && self.network_watch.is_online() {
+            // Dials have failed in the former network, or while there was none.
+            self.bootstraps.hurry(now);
+            self.end_back_offs(&|_| true, now);
+            self.network_news.has_moved = true;
+        }
         let is_on_local_network = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_local);
         for (peer, entry) in &mut self.table.peers {
             if !affects_other_networks && !entry.addresses().any(is_on_local_network) {

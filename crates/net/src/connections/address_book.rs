@@ -300,6 +300,23 @@ impl Book {
         }
     }
 
+    /// Like [`Self::end_back_off`], for each peer with an address that there is a new way to.
+    pub fn end_back_offs(&mut self, has_new_way: &dyn Fn(&Multiaddr) -> bool, now: Instant) {
+        for known in self.peers.values_mut() {
+            if known.entries.iter().any(|entry| has_new_way(&entry.addr)) {
+                known.end_back_off(now);
+            }
+        }
+    }
+
+    /// Records the boot ID of a connected peer, and returns whether the peer has restarted.
+    ///
+    /// A short connection lengthens the back-off, in case the peer closes each one. A restart is another
+    /// explanation, so it resets the back-off.
+    pub fn set_boot_id(&mut self, peer: PeerId, boot_id: u32) -> bool {
+        self.peers.get_mut(&peer).is_some_and(|known| known.set_boot_id(boot_id))
+    }
+
     /// Postpones a dial that this node could not start for reasons of its own. The back-off does not grow.
     pub fn postpone(&mut self, peer: PeerId, now: Instant) {
         if let Some(known) = self.peers.get_mut(&peer) {

@@ -130,6 +130,13 @@ impl BootstrapPeers {
         }
     }
 
+    /// Resets the back-off of a peer that has restarted, which explains why its last connection was short.
+    pub fn on_restarted(&mut self, peer: &PeerId) {
+        for target in self.targets.iter_mut().filter(|target| target.peer.as_ref() == Some(peer)) {
+            target.delay = REDIAL_FIRST;
+        }
+    }
+
     fn max_delay(&self) -> Duration {
         if self.is_steady { limits::REDIAL_STEADY } else { REDIAL_MOST }
     }

@@ -86,6 +86,11 @@ impl NetworkWatch {
         }
         std::mem::replace(&mut self.outer_state, outer_state) != self.outer_state
     }
+
+    /// Whether this machine has a route to the Internet. It has none between two networks.
+    pub fn is_online(&self) -> bool {
+        Outward::now().has_route()
+    }
 }
 
 fn network_state() -> NetworkState {

@@ -10,7 +10,7 @@ use super::admission::Denied;
 use crate::{
     named_hosts::HostError,
     outcomes::DialOutcome,
-    transport::{HandshakeError, dns::LookupError, refused_peer},
+    transport::{HandshakeError, dns::LookupError, is_quic_timeout, refused_peer},
 };
 
 /// Whether the error means that this machine lacks the address's IP family.
@@ -107,7 +107,9 @@ pub fn outcome(error: &DialError) -> DialOutcome {
         DialOutcome::WrongPeer
     } else if any_has_kind(&[io::ErrorKind::ConnectionRefused]) {
         DialOutcome::Refused
-    } else if any_has_kind(&[io::ErrorKind::TimedOut]) {
+    } else if any_has_kind(&[io::ErrorKind::TimedOut])
+        || attempts.iter().any(|(_, error)| is_unanswered_quic(error))
+    {
         DialOutcome::NoAnswer
     } else if any_has_kind(&[io::ErrorKind::HostUnreachable, io::ErrorKind::NetworkUnreachable]) {
         DialOutcome::Unreachable
@@ -132,6 +134,10 @@ pub fn has_failed_in_handshake(error: &DialError) -> bool {
     attempts.iter().any(|(_, error)| {
         matches!(error, TransportError::Other(e) if sources(e).any(|source| source.is::<HandshakeError>()))
     })
+}
+
+fn is_unanswered_quic(error: &TransportError<io::Error>) -> bool {
+    matches!(error, TransportError::Other(e) if sources(e).any(is_quic_timeout))
 }
 
 fn is_unknown_name(error: &TransportError<io::Error>) -> bool {

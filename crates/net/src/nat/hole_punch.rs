@@ -12,11 +12,12 @@
 
 pub mod dcutr;
 pub mod limits;
+mod moves;
 mod relay_home;
 #[cfg_attr(not(feature = "stun"), path = "inert/udp.rs")]
 pub mod udp;
 
-use std::time::Instant;
+use std::{net::IpAddr, time::Instant};
 
 use heapless::{Deque, deque::DequeView};
 use libp2p::{
@@ -31,7 +32,11 @@ use smol::future;
 use warren_base::{flat::FlatMap, logs};
 
 pub use self::udp::approach::*;
-use self::{relay_home::RelayHome, udp::UdpPunch};
+use self::{
+    moves::{Moves, has_fallen_back},
+    relay_home::RelayHome,
+    udp::UdpPunch,
+};
 use super::{Action, View};
 use crate::{
     outcomes::{PunchCounter, PunchMethod, PunchOutcome},
@@ -51,6 +56,7 @@ pub struct HolePunch {
     observed: Deque<Multiaddr, { limits::DCUTR_ADDRESSES }>,
     /// The number of the latest agreement; wraps.
     latest_number: u32,
+    moves: Moves,
 }
 
 /// The attempts at a direct connection to one peer.
@@ -70,6 +76,8 @@ struct Attempts {
     dials: Vec<ConnectionId>,
     /// Returns the obstacle that has prevented a UDP punch, if it is known.
     obstacle: Option<PunchObstacle>,
+    /// The IP addresses that the peer has sent in the latest agreement.
+    peer_ips: Vec<IpAddr>,
 }
 
 /// A reason for which a UDP punch cannot even be tried.
@@ -131,6 +139,7 @@ impl HolePunch {
             relayed: FlatMap::default(),
             observed: Deque::new(),
             latest_number: 0,
+            moves: Moves::default(),
         }
     }
 
@@ -160,7 +169,7 @@ impl HolePunch {
             return;
         }
         let attempts = self.relayed.get_or_insert(peer, Attempts::default());
-        if is_inbound && attempts.count == 0 && !attempts.is_under_way(now) {
+        if (is_inbound || self.moves.is_recent(now)) && attempts.count == 0 && !attempts.is_under_way(now) {
             attempts.due = Some(now);
         }
     }
@@ -168,7 +177,10 @@ impl HolePunch {
     /// Schedules an attempt after the last direct connection to a peer has closed and a relayed one remains.
     /// Both peers initiate, since neither knows whether the other has noticed.
     pub fn on_direct_closed(&mut self, peer: PeerId, now: Instant) {
-        self.relayed.get_or_insert(peer, Attempts::default()).due.get_or_insert(now);
+        let attempts = self.relayed.get_or_insert(peer, Attempts::default());
+        // If the peer has noticed first, the dials of its attempt get their time.
+        let due = if attempts.is_under_way(now) { now + limits::DCUTR_RETRY } else { now };
+        attempts.due.get_or_insert(due);
     }
 
     pub fn on_disconnected(&mut self, peer: &PeerId) {
@@ -251,19 +263,17 @@ impl HolePunch {
             else {
                 return;
             };
-            attempts.count += 1;
-            attempts.due = dcutr::retry(attempts.count).map(|delay| now + delay);
             if attempts.agreement.is_some() {
+                attempts.due = Some(now + limits::DCUTR_POSTPONE);
                 continue;
             }
+            attempts.count += 1;
+            attempts.due = Some(now + dcutr::retry(attempts.count));
             let peer = *peer;
             let count = attempts.count;
             if udp::IS_BUILT && attempts.is_udp_attempt() {
                 if !self.udp.propose(peer, view) {
-                    // The punch cannot start yet. If earlier punches hold all the mappings that the NAT can
-                    // spare, wait until some of those expire.
-                    let retry_at = self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE);
-                    self.postpone(peer, retry_at);
+                    self.postpone(peer, self.next_chance(&peer, now));
                 }
                 continue;
             }
@@ -289,7 +299,7 @@ impl HolePunch {
     ) {
         match event {
             Event::Dcutr(StreamEvent::Inbound(caller, stream)) => {
-                let is_relayed = view.connections.is_relayed(&caller.peer);
+                let is_relayed = has_fallen_back(&caller.peer, view.connections);
                 if is_relayed && self.dcutr.has_slot(caller) && self.should_respond_to(&caller.peer, view) {
                     self.respond(caller, *stream, view);
                 }
@@ -307,10 +317,11 @@ impl HolePunch {
                 match self.udp.on_punched(punched, view, metrics, actions) {
                     // The punch could not start, and is repeated at `due`.
                     Some((peer, Some(due))) => self.postpone(peer, due),
-                    // The peer has been sent as many probes as one peer may get, so the attempts end.
+                    // The peer has been sent as many probes as one peer may get, so only the late attempts remain.
                     Some((peer, None)) => {
                         if let Some(attempts) = self.relayed.get_mut(&peer) {
-                            attempts.due = None;
+                            attempts.count = attempts.count.max(limits::DCUTR_ATTEMPTS);
+                            attempts.due = attempts.due.map(|_| view.now + dcutr::retry(attempts.count));
                         }
                     }
                     None => {}
@@ -327,6 +338,9 @@ impl HolePunch {
         metrics: &mut impl PunchCounter,
         actions: &mut Vec<Action>,
     ) {
+        if let Ok(addrs) = &addrs {
+            self.on_peer_addresses(peer, addrs, view.now);
+        }
         let attempts = self.relayed.get_mut(&peer);
         let Some(attempts) = attempts.filter(|attempts| attempts.agreement == Some((number, role))) else {
             return;
@@ -353,6 +367,14 @@ impl HolePunch {
                 logs::debug!("no agreement with {peer} on a direct connection: {e}");
             }
         }
+    }
+
+    /// Returns when to repeat a UDP punch that cannot start yet: when the NAT can spare mappings again, or when
+    /// the usual backoff after the last punch has ended at both peers. That of a search is not waited for.
+    fn next_chance(&self, peer: &PeerId, now: Instant) -> Instant {
+        let backoff_end =
+            self.udp.backed_off_until(peer, now).filter(|until| *until <= now + limits::PUNCH_BACKOFF);
+        self.udp.exhausted_until(now).unwrap_or(backoff_end.unwrap_or(now) + limits::DCUTR_POSTPONE)
     }
 
     /// Repeats the latest attempt at `due`, if it was a UDP punch that could not start. This happens at most
@@ -440,7 +462,7 @@ fn dials_for_role(
     view: &View<'_>,
 ) -> Vec<DialOpts> {
     addrs.retain(|addr| !scope::is_circuit(addr) && view.networks.may_dial_peer(addr));
-    if !view.connections.is_relayed(&peer) || addrs.is_empty() {
+    if !has_fallen_back(&peer, view.connections) || addrs.is_empty() {
         return Vec::new();
     }
     let offered = addrs.len();

@@ -5,6 +5,7 @@
 //! the path is at fault: a slow link, a busy peer and a slow writer cause the same symptoms.
 
 use std::{
+    collections::VecDeque,
     net::IpAddr,
     sync::{Arc, atomic::AtomicBool},
     task::{Context, Poll, Waker},
@@ -39,6 +40,10 @@ const GAUGE_WARM_UP: Duration = Duration::from_secs(6);
 /// Losing more than one byte in this many is a symptom. Bad Wi-Fi loses less.
 const GAUGE_LOSS_PART: u32 = 16;
 
+/// Maximum number of reports that wait for the caller. A new address stalls all busy connections at once, and
+/// a node has about a dozen of those.
+const WAITING_REPORTS: usize = 16;
+
 /// How a connection performs badly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
@@ -48,6 +53,8 @@ pub enum Symptom {
     Loss,
     /// Nothing is acknowledged, or most of what is sent is lost.
     Void,
+    /// A connection in use has received nothing for a second or more (see `quic/stall.rs`).
+    Stall,
     /// The connection has timed out. Usually the peer is just gone then, and the path is not at fault.
     Timeout,
 }
@@ -62,22 +69,24 @@ pub struct PathReport {
     pub is_void: Arc<AtomicBool>,
 }
 
-/// Holds the latest report of a transport, and the waker of the task that waits for reports. A report that is
-/// overwritten is made again if its symptom lasts.
+/// Holds the latest reports of a transport, and the waker of the task that waits for reports.
 #[derive(Clone, Default)]
-pub struct PathReports(Arc<Mutex<(Option<PathReport>, Option<Waker>)>>);
+pub struct PathReports(Arc<Mutex<(VecDeque<PathReport>, Option<Waker>)>>);
 
 impl PathReports {
     pub(super) fn report(&self, report: PathReport) {
-        let (latest, waker) = &mut *self.0.lock();
-        *latest = Some(report);
+        let (reports, waker) = &mut *self.0.lock();
+        if reports.len() == WAITING_REPORTS {
+            reports.pop_front();
+        }
+        reports.push_back(report);
         wake(waker);
     }
 
-    /// Removes and returns the latest report, or waits for the next one.
+    /// Removes and returns the oldest report, or waits for the next one.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<PathReport> {
-        let (latest, waker) = &mut *self.0.lock();
-        match latest.take() {
+        let (reports, waker) = &mut *self.0.lock();
+        match reports.pop_front() {
             Some(report) => Poll::Ready(report),
             None => wait(waker, cx),
         }

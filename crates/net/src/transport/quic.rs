@@ -49,6 +49,7 @@ mod rhythm;
 mod session;
 mod side;
 mod socket;
+mod stall;
 mod stream;
 #[cfg(test)]
 mod tests;

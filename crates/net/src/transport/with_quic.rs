@@ -67,3 +67,8 @@ pub(crate) fn refused_peer<'a>(error: &'a (dyn std::error::Error + 'static)) -> 
     let (peer, _) = rest.split_once(',')?;
     Some(peer)
 }
+
+/// Whether a QUIC handshake or connection has timed out.
+pub(crate) fn is_quic_timeout(error: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(quinn_proto::ConnectionError::TimedOut))
+}

@@ -47,6 +47,8 @@ pub(super) struct KnownPeer {
     pub(super) calls_back: bool,
     /// Number of starts of this node since the peer was last connected.
     pub(super) missed: u32,
+    /// The boot ID that the peer has last reported.
+    boot_id: Option<u32>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -71,6 +73,7 @@ impl KnownPeer {
             is_member: false,
             calls_back: false,
             missed: 0,
+            boot_id: None,
         }
     }
 
@@ -96,6 +99,15 @@ impl KnownPeer {
         }
         self.failures = 0;
         self.missed = 0;
+    }
+
+    /// Records the peer's boot ID. Returns whether the peer has restarted, which resets the back-off.
+    pub(super) fn set_boot_id(&mut self, boot_id: u32) -> bool {
+        let has_restarted = self.boot_id.replace(boot_id).is_some_and(|former| former != boot_id);
+        if has_restarted {
+            self.delay = REDIAL.first;
+        }
+        has_restarted
     }
 
     /// Records that the last connection has closed. The back-off is reset if the connection lasted long

@@ -140,12 +140,15 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), kind: u32) -> Result<Vec<Mu
     Ok(short.filter_map(|addr| Multiaddr::try_from(addr).ok()).collect())
 }
 
-/// Returns the delay before the next attempt at a direct connection, or `None` after the last one.
+/// Returns the delay before the next attempt at a direct connection.
 ///
 /// A field study (Trautwein and others, 2022) found that 97.6 % of the successful peers succeed at the first attempt,
 /// so later attempts wait until something may have changed.
-pub fn retry(attempts: u32) -> Option<Duration> {
-    (attempts < limits::DCUTR_ATTEMPTS).then(|| RETRY.nth(2 * attempts.saturating_sub(1)))
+pub fn retry(attempts: u32) -> Duration {
+    match attempts.checked_sub(limits::DCUTR_ATTEMPTS) {
+        Some(late_attempts) => limits::DCUTR_LATE_RETRY.nth(late_attempts),
+        None => RETRY.nth(2 * attempts.saturating_sub(1)),
+    }
 }
 
 #[cfg(test)]
@@ -219,10 +222,12 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_attempts_is_limited() {
-        let delays: Vec<Duration> = (1..).map_while(retry).collect();
-        assert_eq!(delays.len() as u32, limits::DCUTR_ATTEMPTS - 1);
-        assert!(delays.windows(2).all(|pair| pair[0] < pair[1]));
+    fn attempts_become_rare_but_never_end() {
+        assert_eq!([1, 2, 3, 4, 5].map(|attempts| retry(attempts).as_secs()), [2, 8, 32, 128, 512]);
+        assert_eq!(
+            [6, 7, 8, 9, u32::MAX].map(|attempts| retry(attempts).as_secs() / 3600),
+            [6, 12, 24, 48, 48]
+        );
     }
 
     proptest! {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use warren_base::{backoff::Backoff, rate_limit::Rate};
+
 use crate::limits::ADDRESS_BYTES;
 
 // ---- DCUtR --------------------------------------------------------------------------------------
@@ -15,8 +17,21 @@ pub const DCUTR_ADDRESSES: usize = 8;
 /// Maximum size of a DCUtR message in bytes, as in libp2p.
 pub const DCUTR_MESSAGE_BYTES: usize = 4096;
 
-/// Maximum number of attempts at a direct connection per relayed connection.
+/// Number of attempts at a direct connection that follow a relayed connection or a change of network. They take
+/// 11 minutes.
 pub const DCUTR_ATTEMPTS: u32 = 6;
+
+/// Delays between the attempts after those, for changes that neither peer can see, such as a new firewall rule.
+/// They are long, because an attempt sends up to 50 kB, and an idle node on a metered link only 1 MB a day.
+pub(super) const DCUTR_LATE_RETRY: Backoff = Backoff::with_doublings(Duration::from_secs(6 * 3600), 3);
+
+/// Delay of the first attempt after this machine has changed its network. STUN has found the new external
+/// address by then.
+pub(super) const DCUTR_AFTER_MOVE: Duration = Duration::from_secs(1);
+
+/// For this long after a move, a node also initiates over a circuit that it has dialled. The peer does not,
+/// until it has noticed that its direct connection is dead.
+pub(super) const DCUTR_MOVE_LASTS: Duration = Duration::from_secs(15);
 
 /// Delay between the first two attempts. It quadruples after each further one.
 pub const DCUTR_RETRY: Duration = Duration::from_secs(2);
@@ -78,6 +93,10 @@ pub const PUNCH_PATIENCE: Duration = Duration::from_secs(4);
 
 /// Minimum interval between punches to the same peer.
 pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
+
+/// How often, for all peers together, a peer's new address may end its [`PUNCH_BACKOFF`]. A peer can invent
+/// addresses.
+pub(super) const PUNCH_PARDONS: Rate = Rate { burst: 3, interval: PUNCH_BACKOFF };
 
 /// TTL of an opener. The packet passes one NAT, and expires at the next router.
 pub(crate) const OPENER_HOPS: u8 = 2;

@@ -71,6 +71,14 @@ impl UdpPunch {
         |_| {}
     }
 
+    pub(crate) fn forget_network(&mut self) {}
+
+    pub(crate) fn backed_off_until(&self, _: &PeerId, _: Instant) -> Option<Instant> {
+        None
+    }
+
+    pub(crate) fn end_backoff(&mut self, _: &PeerId) {}
+
     pub fn propose(&mut self, _: PeerId, _: &View<'_>) -> bool {
         false
     }

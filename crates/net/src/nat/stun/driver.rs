@@ -332,7 +332,7 @@ impl StunDriver {
         match command {
             DriverCommand::AddressesChanged => {
                 self.set_sockets();
-                self.schedule.on_change(now);
+                self.schedule.on_moved(now);
             }
             DriverCommand::Servers => {}
             DriverCommand::Fresh => {

@@ -16,6 +16,9 @@ use crate::nat::limits;
 /// Backoff between checks without a response.
 const RETRY: Backoff = Backoff { first: limits::STUN_RETRY, most: limits::STUN_CHECK };
 
+/// How long the verdict is requested after a move: until the check has ended, but not until a second one is due.
+const MOVE_REQUEST_TTL: Duration = Duration::from_secs(10);
+
 /// The schedule of checks. Both IP families are checked together.
 #[derive(Clone, Debug)]
 pub struct Schedule {
@@ -73,6 +76,14 @@ impl Schedule {
         // End a pause, which `not_later_than` would keep.
         self.due.get_or_insert(now + limits::STUN_CHECK);
         self.not_later_than(now + limits::STUN_SETTLE, now);
+    }
+
+    /// Like [`Self::on_change`], for a node that may be in another network. Hole punches wait for the verdict,
+    /// so it is requested, and the check does not wait for one that has begun in the former network.
+    pub fn on_moved(&mut self, now: Instant) {
+        self.last = None;
+        self.needed_until = self.needed_until.max(Some(now + MOVE_REQUEST_TTL));
+        self.on_change(now);
     }
 
     /// Keeps the external ports fresh for the next [`limits::STUN_REQUEST_TTL`].
@@ -180,6 +191,19 @@ mod tests {
         schedule.on_change(later);
         assert_eq!(due(&schedule), later + limits::STUN_SETTLE);
         assert_eq!(schedule.begin(due(&schedule), 0.0), Depth::Full);
+    }
+
+    #[test]
+    fn a_move_is_checked_at_once_and_only_once() {
+        let start = Instant::now();
+        let mut schedule = after_a_check(start);
+        schedule.on_moved(start);
+        let now = due(&schedule);
+        assert_eq!(now, start + limits::STUN_SETTLE);
+        assert_eq!(schedule.begin(now, 0.0), Depth::Full);
+        assert!(schedule.needs_fresh(now + limits::STUN_CHECK_LEAST));
+        schedule.succeeded(now + limits::STUN_FRESH, now);
+        assert_eq!(due(&schedule), now + limits::STUN_CHECK);
     }
 
     #[test]

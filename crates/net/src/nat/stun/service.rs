@@ -43,6 +43,8 @@ pub struct StunService {
     servers_in_use: Vec<ServerName>,
     /// The latest verdict on the NAT of each family.
     verdicts: LinearMap<Family, Verdict, { limits::FAMILIES }>,
+    /// The IPv4 addresses of the latest check that had a response. `None` until a check has had a result.
+    external_ips: Option<Vec<IpAddr>>,
 }
 
 impl StunService {
@@ -54,7 +56,13 @@ impl StunService {
     ) -> Self {
         let named = settings.stun_servers.to_vec();
         let driver = datagrams.and_then(|datagrams| start(settings, datagrams, streams));
-        StunService { driver, servers_in_use: named.clone(), named, verdicts: LinearMap::new() }
+        StunService {
+            driver,
+            servers_in_use: named.clone(),
+            named,
+            verdicts: LinearMap::new(),
+            external_ips: None,
+        }
     }
 
     /// Waits for the next event.
@@ -71,15 +79,38 @@ impl StunService {
     /// Handles an event of [`Self::next`].
     pub(crate) fn record(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
-            Event::External { addr, .. } => logs::info!("the external UDP address of this node is {addr}"),
+            Event::External { addr, family } => {
+                logs::info!("the external UDP address of this node is {addr}");
+                if family == Family::V4 {
+                    self.on_external_ip(addr.ip(), actions);
+                }
+            }
             Event::Expired { addr, .. } => {
                 logs::info!("the external UDP address of this node is no longer {addr}");
             }
             Event::Verdict(verdict) => {
                 actions.push(Action::Nat(NatSummary::of(&verdict)));
+                if verdict.family == Family::V4
+                    && (self.external_ips.is_none() || !verdict.external.is_empty())
+                {
+                    self.external_ips = Some(verdict.external.iter().map(SocketAddr::ip).collect());
+                }
                 // There is room for each family.
                 let _ = self.verdicts.insert(verdict.family, *verdict);
             }
+        }
+    }
+
+    /// Reports an external IPv4 address that is public, and that the check before has not seen.
+    fn on_external_ip(&mut self, ip: IpAddr, actions: &mut Vec<Action>) {
+        let Some(known) = &mut self.external_ips else {
+            self.external_ips = Some(vec![ip]);
+            return;
+        };
+        if scope::is_public(ip) && !known.contains(&ip) {
+            // The next verdict replaces the list.
+            known.push(ip);
+            actions.push(Action::OtherPublicAddress(ip));
         }
     }
 

@@ -100,3 +100,7 @@ pub(super) fn prefer<T>(transport: T) -> T {
 pub(crate) fn refused_peer<'a>(_: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
     None
 }
+
+pub(crate) fn is_quic_timeout(_: &(dyn std::error::Error + 'static)) -> bool {
+    false
+}

@@ -169,6 +169,20 @@ impl UdpPunch {
         self.resume_deferred(view);
     }
 
+    /// Forgets this node's NAT until STUN's next verdict, and the punches that have failed behind it.
+    pub(crate) fn forget_network(&mut self) {
+        self.nat = None;
+        self.backed_off = FlatMap::default();
+    }
+
+    pub(crate) fn backed_off_until(&self, peer: &PeerId, now: Instant) -> Option<Instant> {
+        self.backed_off.get(peer).copied().filter(|until| now < *until)
+    }
+
+    pub(crate) fn end_backoff(&mut self, peer: &PeerId) {
+        self.backed_off.remove(peer);
+    }
+
     /// Proposes a punch to a peer that is connected through relays only. Returns `false` if the punch cannot
     /// start yet, for example because this node's NAT is unknown or another punch is running.
     pub fn propose(&mut self, peer: PeerId, view: &View<'_>) -> bool {
@@ -206,7 +220,7 @@ impl UdpPunch {
     ///
     /// Returns how the peer's schedule of attempts should change:
     /// - `Some((peer, Some(time)))`: the punch could not start, so retry it at that time.
-    /// - `Some((peer, None))`: the peer has had all the packets that one peer gets, so stop trying.
+    /// - `Some((peer, None))`: the peer has had all the packets that one peer gets, so end the early attempts.
     /// - `None`: no change.
     pub fn on_punched(
         &mut self,

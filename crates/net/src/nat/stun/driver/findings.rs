@@ -220,9 +220,11 @@ impl Findings {
             .is_none_or(|survey| survey.is_independent || survey.allocation == Some(Allocation::Single))
     }
 
-    /// Queues the latest verdict to be reported again, if it is still fresh.
+    /// Queues the latest verdict to be reported again, if it is still fresh. A check that is under way may be
+    /// that of another network, and reports its own.
     pub(super) fn report_again(&mut self, now: Instant) {
-        self.is_verdict_unreported |= self.latest_verdict.as_ref().is_some_and(|latest| latest.is_fresh(now));
+        self.is_verdict_unreported |=
+            self.is_done && self.latest_verdict.as_ref().is_some_and(|latest| latest.is_fresh(now));
     }
 
     /// Returns until when the observed ports can be used to predict others, or `None` without observations.

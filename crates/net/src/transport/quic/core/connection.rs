@@ -358,6 +358,11 @@ impl ConnectionState {
         match self.write(stream, bytes) {
             Ok(count) => {
                 self.has_new_output = true;
+                if count > 0
+                    && let Some(monitor) = &mut self.path_monitor
+                {
+                    monitor.on_written();
+                }
                 Poll::Ready(Ok(count))
             }
             Err(WriteError::Blocked) => {
@@ -427,7 +432,7 @@ impl ConnectionState {
         self.quic.handle_event(event);
         self.on_peer_datagram(now);
         if let Some(monitor) = &mut self.path_monitor {
-            monitor.on_received(bytes);
+            monitor.on_received(bytes, now);
         }
     }
 
@@ -439,6 +444,7 @@ impl ConnectionState {
         self.deadline = None;
         self.quic.handle_timeout(now);
         self.poll_keep_alive(now);
+        self.poll_stall(now);
         if self.handshake_deadline.is_some_and(|deadline| deadline <= now) {
             self.mark_lost(ConnectionError::TimedOut);
             self.close();
@@ -521,7 +527,10 @@ impl ConnectionState {
         let previous = self.deadline;
         // These are the timers that this type keeps in addition to quinn-proto's.
         let extra_deadline = if self.end_reason.is_none() {
-            self.handshake_deadline.into_iter().chain(self.silence_deadline()).min()
+            [self.handshake_deadline, self.silence_deadline(), self.stall_deadline()]
+                .into_iter()
+                .flatten()
+                .min()
         } else {
             None
         };

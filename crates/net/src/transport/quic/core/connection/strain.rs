@@ -19,7 +19,10 @@ use super::ConnectionState;
 use crate::transport::{
     gauge::{Counters, Gauge, PathReport, PathReports, Symptom},
     limits::FULL_DATAGRAM_BYTES,
-    quic::congestion::Congestion,
+    quic::{
+        congestion::Congestion,
+        stall::{StallAction, StallTimer},
+    },
 };
 
 /// Datagrams of at least this many bytes show that data is waiting, since a sender with a backlog fills them
@@ -34,6 +37,9 @@ pub(super) struct PathMonitor {
     reports: PathReports,
     /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
+    stall_timer: StallTimer,
+    /// Whether the connection is stalled. It takes the place of `is_void` in the report of a stall.
+    is_stalled: Arc<AtomicBool>,
     /// The bytes that were sent and received in large datagrams. Both totals wrap.
     large_sent: u32,
     large_received: u32,
@@ -42,13 +48,21 @@ pub(super) struct PathMonitor {
 }
 
 impl PathMonitor {
-    pub(super) fn on_received(&mut self, datagram_bytes: usize) {
+    pub(super) fn on_written(&mut self) {
+        self.stall_timer.on_written();
+    }
+
+    pub(super) fn on_received(&mut self, datagram_bytes: usize, now: Instant) {
+        if self.stall_timer.on_received(now) {
+            self.is_stalled.store(false, Relaxed);
+        }
         if datagram_bytes >= LARGE_DATAGRAM_BYTES {
             self.large_received = self.large_received.wrapping_add(datagram_bytes as u32);
         }
     }
 
     pub(super) fn on_sent(&mut self, transmit: &Transmit, now: Instant) {
+        self.stall_timer.on_sent(now);
         let datagram_bytes = transmit.segment_size.unwrap_or(transmit.size);
         if datagram_bytes >= LARGE_DATAGRAM_BYTES {
             self.large_sent = self.large_sent.wrapping_add(transmit.size as u32);
@@ -67,6 +81,8 @@ impl ConnectionState {
             peer,
             reports,
             is_void: Arc::default(),
+            stall_timer: StallTimer::default(),
+            is_stalled: Arc::default(),
             large_sent: 0,
             large_received: 0,
             last_full_sent: None,
@@ -111,6 +127,24 @@ impl ConnectionState {
         }
     }
 
+    /// Returns when [`Self::poll_stall`] has work to do.
+    pub(super) fn stall_deadline(&self) -> Option<Instant> {
+        self.path_monitor.as_ref()?.stall_timer.next_timeout(self.quic.rtt())
+    }
+
+    /// Sends a ping if a flow has paused, and reports a stall.
+    pub(super) fn poll_stall(&mut self, now: Instant) {
+        let (Some(monitor), None) = (&mut self.path_monitor, &self.end_reason) else { return };
+        match monitor.stall_timer.poll(now, self.quic.rtt()) {
+            Some(StallAction::Ping) => self.quic.ping(),
+            Some(StallAction::Report) => {
+                monitor.is_stalled.store(true, Relaxed);
+                self.report(Symptom::Stall);
+            }
+            None => {}
+        }
+    }
+
     /// Handles the loss of the connection.
     ///
     /// A stateless reset shows that the peer has given up the connection, and that its notice of that has not
@@ -128,7 +162,8 @@ impl ConnectionState {
     }
 
     fn report(&self, symptom: Symptom) {
-        if let Some(PathMonitor { peer, reports, is_void, .. }) = &self.path_monitor {
+        if let Some(PathMonitor { peer, reports, is_void, is_stalled, .. }) = &self.path_monitor {
+            let is_void = if symptom == Symptom::Stall { is_stalled } else { is_void };
             let ip = self.remote.ip().to_canonical();
             reports.report(PathReport { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }
