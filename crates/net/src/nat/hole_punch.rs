@@ -443,7 +443,8 @@ fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Opti
     let tcp_port_of =
         |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
     let ipv4_of = |addr: &Multiaddr| scope::ip_of(addr).filter(|ip| ip.is_ipv4() && !scope::is_circuit(addr));
-    let external = observed.iter().find_map(ipv4_of)?;
+    // The latest address may be the one that a peer in the local network sees.
+    let external = observed.iter().filter_map(ipv4_of).min_by_key(|ip| !scope::is_public(*ip))?;
     // A TCP address with a different IP address does not count: it may predate a change by the provider.
     if observed.iter().any(|addr| tcp_port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
         return None;
@@ -505,5 +506,8 @@ mod tests {
         };
         assert_eq!(guess("/ip4/11.0.0.1/tcp/7"), None);
         assert_eq!(guess("/ip4/11.0.0.9/tcp/7"), Some(addr("/ip4/11.0.0.1/tcp/3")));
+        let mut observed = Deque::<_, 2>::new();
+        observed.extend(["/ip4/10.0.0.2/udp/2/quic-v1", "/ip4/11.0.0.1/udp/2/quic-v1"].map(addr));
+        assert_eq!(guessed_tcp(&observed, &listeners), Some(addr("/ip4/11.0.0.1/tcp/3")));
     }
 }
