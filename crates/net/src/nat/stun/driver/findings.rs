@@ -163,7 +163,7 @@ impl Findings {
             if let Allocation::Sequential { .. } = allocation {
                 // Only new sockets show how far the NAT has counted, so a prediction needs a new survey.
                 verdict.observations.push(Observation { at, ..last });
-                needs_result |= is_requested && last.at < at;
+                needs_result |= is_requested && last.at + limits::STUN_FRESH / 2 < at;
             }
         }
         let may_retry = self.survey_started_at.is_none_or(|at| at + limits::SURVEY_RETRY < now);
