@@ -71,18 +71,15 @@ pub(crate) trait Network {
     /// Whether much data has moved over this connection lately, so that a ping may be waiting behind more.
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool;
     /// Whether a peer has sent gossip since this node's latest message, which makes a check unnecessary.
-    #[doc(hidden)]
     fn is_heard(&self, _: &PeerId) -> bool {
         false
     }
     /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether
     /// that is possible.
-    #[doc(hidden)]
     fn ask(&mut self, _: PeerId) -> bool {
         false
     }
     /// Returns the peers that have sent nothing since [`Self::ask`].
-    #[doc(hidden)]
     fn take_silent(&mut self) -> Vec<PeerId> {
         Vec::new()
     }

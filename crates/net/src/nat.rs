@@ -112,7 +112,6 @@ pub struct Traversal {
     uplinks: Option<Uplinks>,
     /// Hole punches that do not use a relay. They run only in a build with BitTorrent's mainline DHT, and are
     /// driven by `poll_approaches` in `hole_punch/udp/approach.rs`.
-    #[doc(hidden)]
     pub approaches: hole_punch::Approaches,
 }
 
@@ -128,7 +127,6 @@ pub enum Event {
 impl Traversal {
     /// Creates the subsystems. `side` receives the STUN and hole punching datagrams that arrive at the QUIC
     /// sockets, and is `None` without QUIC.
-    #[doc(hidden)]
     pub fn from_settings(
         settings: &Settings<'_>,
         key: &Keypair,

@@ -64,19 +64,9 @@ pub struct Book {
     generation: u32,
     access: AccessLists,
     /// Whether this node's link is metered. All absent peers are then dialled rarely.
-    #[doc(hidden)]
     pub is_metered: bool,
     /// Whether this node has a reservation at a relay.
     is_findable: bool,
-}
-
-/// The size of the book.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Count {
-    pub peers: usize,
-    pub addresses: usize,
-    /// Peers that this node has reached, in this run or an earlier one.
-    pub reached: usize,
 }
 
 impl Book {
@@ -267,21 +257,18 @@ impl Book {
 
     /// Records that the DHT lists `peer` at a relay that this node also uses, so the peer will find this node
     /// when it returns.
-    #[doc(hidden)]
     pub fn on_shared_relay(&mut self, peer: PeerId) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.calls_back = true;
         }
     }
 
-    #[doc(hidden)]
     pub fn is_findable(&self) -> bool {
         self.is_findable
     }
 
     /// Sets whether this node has a reservation at a relay. Without one, a returning peer may be unable to
     /// reach it. Returns whether the value changed, in which case dial times may have changed too.
-    #[doc(hidden)]
     pub fn set_findable(&mut self, is_findable: bool, now: Instant) -> bool {
         let has_changed = std::mem::replace(&mut self.is_findable, is_findable) != is_findable;
         if has_changed {
@@ -293,7 +280,6 @@ impl Book {
     }
 
     /// Makes the next dial of `peer` due now. If that dial fails, the delays grow as before.
-    #[doc(hidden)]
     pub fn end_back_off(&mut self, peer: PeerId, now: Instant) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.end_back_off(now);
@@ -356,7 +342,6 @@ impl Book {
         self.note_change(&peer, hash_before);
     }
 
-    #[doc(hidden)]
     pub fn is_room_member(&self, peer: PeerId) -> bool {
         self.peers.get(&peer).is_some_and(|known| known.is_member)
     }
@@ -437,15 +422,6 @@ impl Book {
     pub fn addresses(&self, peer: PeerId) -> impl Iterator<Item = (&Multiaddr, Source)> {
         let entries = self.peers.get(&peer).into_iter().flat_map(|known| &known.entries);
         entries.filter_map(|entry| Some((&entry.addr, entry.sources.best()?)))
-    }
-
-    pub fn count(&self) -> Count {
-        let known = self.peers.values();
-        Count {
-            peers: self.peers.len(),
-            addresses: known.clone().map(|known| known.entries.len()).sum(),
-            reached: known.filter(|known| known.entries.iter().any(AddressEntry::has_been_reached)).count(),
-        }
     }
 
     /// Returns the address in its stored form, or `None` if it is rejected.

@@ -23,7 +23,6 @@ pub struct BootstrapPeers {
     is_steady: bool,
     /// The bootstrap addresses that come from invitations to rooms. They lead to ordinary members, which may
     /// be offline, so failing to reach them is not worth a warning.
-    #[doc(hidden)]
     pub from_invitations: Vec<Multiaddr>,
 }
 
@@ -121,7 +120,6 @@ impl BootstrapPeers {
     }
 
     /// Makes the next dial of one peer due now. If that dial fails, the delays grow as before.
-    #[doc(hidden)]
     pub fn end_back_off(&mut self, peer: &PeerId, now: Instant) {
         for target in self.targets.iter_mut().filter(|target| target.peer.as_ref() == Some(peer)) {
             if let DialState::Waiting(at) = &mut target.state {
@@ -165,7 +163,6 @@ impl BootstrapPeers {
     }
 
     /// The dials under way, with their addresses.
-    #[doc(hidden)]
     pub fn dials(&self) -> impl Iterator<Item = (ConnectionId, &[Multiaddr])> {
         self.targets.iter().filter_map(|target| match target.state {
             DialState::Dialing(id) => Some((id, &target.addrs[..])),
@@ -174,7 +171,6 @@ impl BootstrapPeers {
     }
 
     /// Records the peer that another dial found at `addr`.
-    #[doc(hidden)]
     pub fn set_peer_at(&mut self, addr: &Multiaddr, peer: PeerId) {
         for target in self.targets.iter_mut().filter(|target| target.addrs.contains(addr)) {
             target.peer = Some(peer);
@@ -190,7 +186,6 @@ impl BootstrapPeers {
 
     /// Returns the log level for the failure of dial `id`. Only the first failure of an outage is a warning,
     /// since warnings interrupt the user's chat. Call it before [`Self::failed`] or [`Self::failed_at_once`].
-    #[doc(hidden)]
     pub fn report_failure(&mut self, id: ConnectionId) -> log::Level {
         let target = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id));
         let Some(target) = target else { return log::Level::Warn };
@@ -250,7 +245,6 @@ impl BootstrapPeers {
     }
 
     /// The bootstrap peers whose IDs are known.
-    #[doc(hidden)]
     pub fn peers(&self) -> impl Iterator<Item = PeerId> {
         self.targets.iter().filter_map(|target| target.peer)
     }

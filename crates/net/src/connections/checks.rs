@@ -77,7 +77,6 @@ impl NetworkWatch {
 
     /// Returns whether the changes that [`Self::is_different`] has read since the last call affect peers in
     /// other networks.
-    #[doc(hidden)]
     pub fn has_moved(&mut self) -> bool {
         let mut outer_state = self.current.clone();
         let outward = Outward::now();
@@ -132,7 +131,6 @@ impl Checks {
     }
 
     /// Queues a check of each connection to a peer.
-    #[doc(hidden)]
     pub fn request_all(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         for id in entry.connections.keys() {
             self.request(peer, *id, entry.rtt);
@@ -141,7 +139,6 @@ impl Checks {
 
     /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time for which the peer has
     /// already left another request unanswered.
-    #[doc(hidden)]
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
         let queued_before = self.queue.len();
         self.request_all(peer, entry);
@@ -152,7 +149,6 @@ impl Checks {
 
     /// Queues a ping on each connection to a peer, with a long timeout, since it travels behind the data sent
     /// earlier.
-    #[doc(hidden)]
     pub fn follow(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         let pings = entry.connections.keys().map(|id| (peer, *id, limits::DELIVERY_PING));
         self.queue.extend(pings);

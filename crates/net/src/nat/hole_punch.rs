@@ -81,7 +81,6 @@ struct Attempts {
 }
 
 /// A reason for which a UDP punch cannot even be tried.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PunchObstacle {
     /// Both NATs choose ports that cannot be guessed.
@@ -231,7 +230,6 @@ impl HolePunch {
     }
 
     /// Returns what has prevented a UDP punch to a relayed peer, if that is known.
-    #[doc(hidden)]
     pub fn obstacle(&self, peer: &PeerId) -> Option<PunchObstacle> {
         self.relayed.get(peer)?.obstacle
     }

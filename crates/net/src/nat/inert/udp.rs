@@ -47,7 +47,6 @@ pub(crate) mod approach {
     }
 
     impl crate::nat::Traversal {
-        #[doc(hidden)]
         pub fn poll_approaches(&mut self, _: Instant, _: &mut impl PunchCounter, _: &mut Vec<Action>) {}
     }
 }

@@ -136,7 +136,6 @@ impl StunService {
     }
 
     /// Stores the configured servers. They take effect with the next call of [`Self::ask_peers`].
-    #[doc(hidden)]
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         self.named = settings.stun_servers.to_vec();
     }
@@ -157,7 +156,6 @@ impl StunService {
     }
 
     /// Whether any server is being asked, be it a configured one or a peer.
-    #[doc(hidden)]
     pub fn has_servers(&self) -> bool {
         !self.servers_in_use.is_empty()
     }
