@@ -6,6 +6,7 @@ script      a script's arguments, skips, scenes and exit code
 spaces      network namespaces, and the cables, switches and routers between them
 internet    an Internet that delays and records packets
 homes       NATs
+roaming     a laptop that changes its network during an ssh session
 machines    home directories, and the programs that run there
 nodes       the driver of nodes, by their JSON lines
 leaves      a hub and its leaves, their readings, and the count of lost and doubled lines
