@@ -47,6 +47,8 @@ impl Dht {
 
     pub(super) fn set_networks(&mut self, _: Networks) {}
 
+    pub(super) fn set_hidden_addresses(&mut self, _: &[Multiaddr]) {}
+
     pub(super) fn set_server(&mut self, _: bool, _: &Swarm<Behaviour>) {}
 
     pub(super) fn begin(&mut self, _: bool, _: &Swarm<Behaviour>, _: &Connections) {}
