@@ -4,7 +4,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::{
-    Access, Identity,
+    Identity,
     access::relations::of_invitation,
     known::{KnownRoom, RoomStatus},
 };
@@ -82,7 +82,7 @@ impl KnownRooms {
 
     /// Returns the keys and state of each room to which this node has access.
     #[cfg(any(test, feature = "internal"))]
-    pub(super) fn into_readable(self) -> Vec<Access> {
+    pub(super) fn into_readable(self) -> Vec<super::Access> {
         self.0.into_values().filter_map(KnownRoom::into_access).collect()
     }
 
