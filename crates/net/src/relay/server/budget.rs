@@ -108,9 +108,15 @@ impl SharedBudgets {
         SharedBudgets(Arc::new(Mutex::new(Budgets::new(limits))))
     }
 
-    /// Changes the hourly budget at once. The fraction that each account has used stays the same.
+    /// Changes the hourly budget at once. A larger one starts unused, so that it ends the throttling. Of a
+    /// smaller one, each account has used the same fraction as before.
     pub(super) fn set_limits(&self, limits: &Limits) {
-        self.0.lock().rate = rate(limits);
+        let mut budgets = self.0.lock();
+        let rate = rate(limits);
+        if rate.burst > budgets.rate.burst {
+            budgets.buckets = FlatMap::default();
+        }
+        budgets.rate = rate;
     }
 
     /// Creates the meter for a circuit that a peer requested. `origin` is the peer's IP address, or `None` if
@@ -292,6 +298,19 @@ mod tests {
         let mut other = budgets.meter(ip("198.51.100.1"), Standing::Stranger);
         assert!(carry(&mut other, now, now) > 7 * MIB, "another network");
         assert!(carry(&mut first, now + HOUR, now + HOUR) > 7 * MIB, "an hour later");
+    }
+
+    #[test]
+    fn only_a_larger_budget_ends_the_throttling() {
+        let budgets = budgets(8);
+        let now = Instant::now();
+        let mut meter = budgets.meter(ip("203.0.113.1"), Standing::Stranger);
+        carry(&mut meter, now, now);
+        for (mib, expected) in [(8, 0..MIB), (4, 0..MIB), (64, 63 * MIB..65 * MIB)] {
+            budgets.set_limits(&Limits { network_bytes: mib * MIB as u64, ..Limits::default() });
+            let carried = carry(&mut meter, now, now);
+            assert!(expected.contains(&carried), "{carried} of {mib} MiB");
+        }
     }
 
     #[test]
