@@ -109,7 +109,10 @@ mod dht {
         internal::limits,
         transport::{self, TransportSet},
     };
-    use warren_net::internal::discovery::dht_query::{DhtQuery, RoomKey};
+    use warren_net::internal::{
+        discovery::dht_query::{DhtQuery, RoomKey},
+        scope::peer_of,
+    };
 
     use super::*;
     use crate::net::PATIENCE;
@@ -193,13 +196,10 @@ mod dht {
         let config = kad::Config::new(StreamProtocol::new("/warren/kad/1.0.0"));
         let mut swarm =
             swarm_of(&executor, &key, kad::Behaviour::with_config(me, MemoryStore::new(me), config));
-        swarm.dial(server.parse::<Multiaddr>().expect("a multiaddr")).expect("dials");
+        let server: Multiaddr = server.parse().expect("a multiaddr");
+        swarm.behaviour_mut().add_address(&peer_of(&server).expect("a peer ID"), server);
         let mut found = Vec::new();
         let run = async {
-            while !matches!(
-                swarm.select_next_some().await,
-                SwarmEvent::Behaviour(kad::Event::RoutingUpdated { .. })
-            ) {}
             let kad = swarm.behaviour_mut();
             let mut open = Vec::new();
             for query in queries {
