@@ -197,11 +197,12 @@ impl Node {
         let Connections { book, bootstraps, table, .. } = &self.connections;
         let is_on_link = |ip: IpAddr| scope::is_local(ip) && book.networks().is_on_link(ip);
         let own_ips = || nats.iter().flat_map(|nat| &nat.external).map(SocketAddr::ip);
-        let peer_ips = || book.addresses(*peer).filter_map(|(addr, _)| scope::ip_of(addr));
+        let peer_ips = || book.introduced(*peer).filter_map(scope::ip_of);
         let is_behind_same_nat = obstacle == Some(PunchObstacle::SameNat)
             || peer_ips().any(|ip| ip.is_ipv4() && scope::is_public(ip) && own_ips().any(|own| own == ip));
         let is_all_local = scope::ip_of(&route.addr).is_some_and(is_on_link)
             && !own_ips().chain(peer_ips()).any(scope::is_public);
+        let was_found_by_mdns = self.connections.lan_peers().any(|other| other == peer);
         let reservations = self.swarm.behaviour().relay_client.reservations();
         let relay_agent = table.peers.get(relay).and_then(|entry| entry.agent.as_ref());
         let relay = if relay_agent.is_some_and(|agent| !agent.starts_with(AGENT)) {
@@ -216,8 +217,8 @@ impl Node {
         RelayFacts {
             relay,
             // Many homes have the same private subnet, so an address in it proves nothing by itself.
-            is_in_same_network: self.connections.lan_peers().any(|other| other == peer)
-                || ((is_behind_same_nat || is_all_local) && peer_ips().any(is_on_link)),
+            is_in_same_network: (was_found_by_mdns || is_behind_same_nat || is_all_local)
+                && peer_ips().any(is_on_link),
             is_behind_same_nat,
             is_new: entry.is_some_and(|entry| now < entry.last_established_at + PUNCHING_TIME),
             has_quic: self.reloads.config().transports.has_quic(),

@@ -424,6 +424,15 @@ impl Book {
         entries.filter_map(|entry| Some((&entry.addr, entry.sources.best()?)))
     }
 
+    /// The direct addresses that a peer has listed in its latest introduction. Others may be from a network
+    /// that it has left.
+    pub fn introduced(&self, peer: PeerId) -> impl Iterator<Item = &Multiaddr> {
+        let entries = self.peers.get(&peer).into_iter().flat_map(|known| &known.entries);
+        entries
+            .filter(|entry| entry.location.is_some() && entry.sources.has(Source::Identify))
+            .map(|entry| &entry.addr)
+    }
+
     /// Returns the address in its stored form, or `None` if it is rejected.
     fn admit(&self, peer: PeerId, addr: Multiaddr, source: Source) -> Option<Multiaddr> {
         let addr = without_peer(addr, peer);

@@ -34,6 +34,18 @@ fn reach(book: &mut Book, peer: PeerId, at: &str, now: Instant) {
 }
 
 #[test]
+fn an_address_that_a_peer_has_left_is_not_among_those_that_it_introduced() {
+    let (mut book, now) = book();
+    let home = addr("/ip4/203.0.113.1/tcp/1");
+    let hotel = addr("/ip4/198.51.100.1/tcp/1");
+    book.learn(peer(1), [home.clone()], Source::Identify, now);
+    book.learn(peer(1), [home], Source::Saved, now);
+    book.learn(peer(1), [hotel.clone()], Source::Identify, now);
+    assert_eq!(book.addresses(peer(1)).count(), 2);
+    assert!(book.introduced(peer(1)).eq([&hotel]));
+}
+
+#[test]
 fn working_addresses_come_before_reported_ones_and_those_before_hearsay() {
     let (mut book, now) = book();
     let p = peer(1);
