@@ -273,7 +273,7 @@ impl Traversal {
     /// Handles a sign that this machine is in another network: examines its NAT, and tries again to make the
     /// relayed connections direct.
     pub fn on_moved(&mut self, now: Instant) {
-        self.stun.on_listeners_changed();
+        self.stun.on_moved();
         self.hole_punch.on_moved(now);
     }
 

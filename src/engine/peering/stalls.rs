@@ -14,7 +14,7 @@ use std::{
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use super::{Connections, Network, liveness::redial};
+use super::{Connections, Network, is_direct_name, liveness::redial};
 use crate::{
     base::logs,
     net::{connections::table::ConnectedPeer, relay::limits::RELAY_BURST_PER_PEER, scope},
@@ -114,12 +114,35 @@ impl Connections {
     /// Advances each stall, and forgets those that are over.
     pub(super) fn poll_stalls(&mut self, network: &mut dyn Network, now: Instant) {
         let mut stalls = std::mem::take(&mut self.stalls.0);
-        stalls.retain_mut(|stall| self.advance_stall(stall, network, now));
+        let oldest = stalls.first().map(|stall| stall.connection);
+        stalls.retain_mut(|stall| self.advance_stall(stall, Some(stall.connection) == oldest, network, now));
         self.stalls.0 = stalls;
     }
 
-    /// Takes the step that is due, and returns whether another one follows.
-    fn advance_stall(&mut self, stall: &mut Stall, network: &mut dyn Network, now: Instant) -> bool {
+    /// Dials this node's relays again by their DNS names. A relay in the peer's home has got a new public address
+    /// together with the peer. If the older connection still works, the pruner closes one of the two.
+    fn redial_named_relays(&self, network: &mut dyn Network) {
+        for (relay, entry) in &self.table.peers {
+            let is_own_relay =
+                entry.is_relay && (self.bootstraps.has(relay) || network.is_relay_in_use(relay));
+            if is_own_relay
+                && entry.connections.len() == 1
+                && let Some(addr) = entry.dialled.as_ref().filter(|addr| is_direct_name(addr))
+            {
+                redial(*relay, vec![addr.clone()], network);
+            }
+        }
+    }
+
+    /// Takes the step that is due, and returns whether another one follows. `is_oldest` is set for the one stall
+    /// that also does what all of them need.
+    fn advance_stall(
+        &mut self,
+        stall: &mut Stall,
+        is_oldest: bool,
+        network: &mut dyn Network,
+        now: Instant,
+    ) -> bool {
         let peer = stall.peer;
         let Some(entry) = self.table.peers.get(&peer) else { return false };
         // While CPU time is short, an answer is late rather than lost, and a handshake would make that worse.
@@ -145,7 +168,12 @@ impl Connections {
             }
             Step::DialAt(_) if stall.dials_left == 0 => stall.step = Step::Waiting,
             Step::DialAt(at) if at <= now => {
-                self.network_news.is_address_in_doubt |= stall.dials_left == STALL_DIALS;
+                if stall.dials_left == STALL_DIALS {
+                    self.network_news.is_address_in_doubt = true;
+                    if is_oldest {
+                        self.redial_named_relays(network);
+                    }
+                }
                 stall.dials_left -= 1;
                 stall.step = Step::DialAt(now + STALL_DIAL_PAUSE);
                 let mut addrs = self.addresses_of(peer, now);

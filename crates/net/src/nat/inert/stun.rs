@@ -55,6 +55,8 @@ impl StunService {
 
     pub fn on_listeners_changed(&self) {}
 
+    pub(crate) fn on_moved(&mut self) {}
+
     pub fn reconfigure(&mut self, _: &Settings<'_>) {}
 
     pub fn ask_peers<'a>(&mut self, _: impl Iterator<Item = &'a Multiaddr>) {}

@@ -17,7 +17,7 @@ use crate::nat::limits;
 const RETRY: Backoff = Backoff { first: limits::STUN_RETRY, most: limits::STUN_CHECK };
 
 /// How long the verdict is requested after a move: until the check has ended, but not until a second one is due.
-const MOVE_REQUEST_TTL: Duration = Duration::from_secs(10);
+const MOVE_REQUEST_TTL: Duration = Duration::from_secs(25);
 
 /// The schedule of checks. Both IP families are checked together.
 #[derive(Clone, Debug)]

@@ -135,6 +135,13 @@ impl StunService {
         }
     }
 
+    /// Like [`Self::on_listeners_changed`], and forgets the former network's external addresses. If UDP is blocked
+    /// in the new network, the check takes 40 s to find that out.
+    pub(crate) fn on_moved(&mut self) {
+        self.verdicts.retain(|_, verdict| verdict.external.is_empty());
+        self.on_listeners_changed();
+    }
+
     /// Stores the configured servers. They take effect with the next call of [`Self::ask_peers`].
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         self.named = settings.stun_servers.to_vec();

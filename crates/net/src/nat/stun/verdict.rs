@@ -257,6 +257,10 @@ impl Evidence {
             (found @ Mapping::Unknown(UnknownReason::OneAddress), None | Some((Mapping::Unknown(_), _))) => {
                 (found, observed_at)
             }
+            // That says too little to hide that no server responds now.
+            (found @ Mapping::Unknown(UnknownReason::NoResponse), Some((Mapping::Unknown(_), _))) => {
+                (found, None)
+            }
             (Mapping::Unknown(_), Some((remembered, at))) => (remembered, Some(at)),
             (found @ Mapping::Unknown(_), None) => (found, None),
             (found, _) => (found, observed_at),
