@@ -181,6 +181,9 @@ fn a_closed_room_shares_no_history_and_keeps_its_own_on_the_disk() {
     fs::rename(&keys, &backup).expect("moved");
 
     let mut ada = home.start(&["--room", "family", "--room", "den"]);
+    // A node compares no history before it has loaded the room's log, which a message waits for.
+    ada.meets(&home.stranger);
+    ada.done("send", &[("room", "den"), ("text", "something to write")]);
     let mut peer = smol::block_on(Silent::dial_as(&Keypair::generate_ed25519(), &ada.addr));
     let is_answered = ["den", "family"].map(|room| {
         let hello = Hello::new(&room.parse().expect("a name"), Timestamp::default(), true, &Pass::default());
@@ -192,8 +195,6 @@ fn a_closed_room_shares_no_history_and_keeps_its_own_on_the_disk() {
         }))
     });
     assert_eq!(is_answered, [true, false]);
-    ada.meets(&home.stranger);
-    ada.done("send", &[("room", "den"), ("text", "something to write")]);
     stop(ada);
     assert!(!Path::new(&home.path("rooms/00000002.log")).exists(), "the files were replaced");
 
