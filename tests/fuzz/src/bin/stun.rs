@@ -4,6 +4,6 @@
 #[path = "../stun.rs"]
 mod stun;
 
-use warren::internal::limits;
+use warren_net::internal::nat::limits;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| stun::datagram(data));
