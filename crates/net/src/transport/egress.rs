@@ -1,4 +1,4 @@
-//! Chooses the [`Egress`] of IPv4 packets where the kernel's choice does not work: another uplink, or a
+//! Chooses the egress of IPv4 packets where the kernel's choice does not work: another uplink, or a
 //! NAT64.
 //!
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
