@@ -16,32 +16,44 @@ pub struct Feature {
     pub noun: &'static str,
 }
 
-/// Defines one `Feature` constant for each Cargo feature, and `ALL`. A row is `CONSTANT: name, noun;`.
+/// Defines one `Feature` constant for each Cargo feature, and `ALL`. A row is `CONSTANT: name, noun;`,
+/// and may end with another condition under which the part is built.
 macro_rules! features {
-    ($($visibility:vis $constant:ident: $name:literal, $noun:literal;)*) => {
+    ($($visibility:vis $constant:ident: $name:literal, $noun:literal $(, or $also:expr)?;)*) => {
         $($visibility const $constant: Feature =
-            Feature { name: $name, is_built: cfg!(feature = $name), noun: $noun };)*
+            Feature { name: $name, is_built: cfg!(feature = $name) $(|| $also)?, noun: $noun };)*
 
         /// All Cargo features, in the order of their names. The metric `warren_build_info` lists those that are built.
         pub const ALL: &[Feature] = &[$($constant),*];
     };
 }
 
+/// Rooms and gossip. They are not in [`ALL`], because every build with metrics has them.
+pub(crate) const ROOMS: Feature = Feature {
+    name: "rooms",
+    is_built: cfg!(feature = "rooms"),
+    noun: "rooms, which the builds 'router' and 'full' have",
+};
+
+/// Whether this build has the feature `access`, which brings three parts whose own features imply rooms.
+/// Wherever pairing meets rooms, the rooms can be private.
+const HAS_ACCESS: bool = cfg!(feature = "access");
+
 features! {
     pub(crate) AUTONAT: "autonat", "AutoNAT";
-    pub(crate) CONTROL: "control", "the control socket";
+    pub(crate) CONTROL: "control", "the control socket", or HAS_ACCESS;
     pub(crate) DNS: "dns", "name resolution";
     pub EXEC: "exec", "jobs, tags and 'ask --any'";
     pub(crate) HISTORY: "history", "history on disk";
     pub(crate) KAD: "kad", "Kademlia";
     pub(crate) MAIL: "mail", "messages to one peer";
-    pub(crate) MAINLINE: "mainline", "the mainline DHT";
+    pub(crate) MAINLINE: "mainline", "the mainline DHT", or HAS_ACCESS;
     pub(crate) MDNS: "mdns", "mDNS";
     pub(crate) METRICS: "metrics", "metrics";
     pub(crate) MQTT: "mqtt", "MQTT";
-    pub(crate) PAIRING: "pairing", "pairing and contacts";
+    pub(crate) PAIRING: "pairing", "pairing and contacts", or HAS_ACCESS;
     pub(crate) PORTMAP: "portmap", "port mapping";
-    pub PRIVATE: "private", "private rooms";
+    pub PRIVATE: "private", "private rooms", or HAS_ACCESS && ROOMS.is_built;
     pub(crate) QUIC: "quic", "QUIC";
     pub(crate) RELAY_SERVER: "relay-server", "the relay";
     pub(crate) STUN: "stun", "STUN";
@@ -61,7 +73,8 @@ pub(crate) const MODERATION: Feature = Feature {
     ..TERMINAL
 };
 pub(crate) const QR: Feature = Feature { noun: "QR codes", ..TERMINAL };
-pub(crate) const REQUESTS: Feature = Feature { noun: "requests to peers", ..CONTROL };
+pub(crate) const REQUESTS: Feature = Feature { noun: "requests to peers", ..ROOM_CONTROL };
+pub(crate) const ROOM_CONTROL: Feature = if ROOMS.is_built { CONTROL } else { ROOMS };
 pub(crate) const WEBSOCKET: Feature = Feature { noun: "WebSocket", ..WEB };
 pub(crate) const WEBTRANSPORT: Feature = Feature {
     is_built: WEB.is_built && QUIC.is_built,
@@ -96,14 +109,13 @@ pub(crate) const OUTBOX: Feature =
 
 /// Support for `--offline-after`, which detects quickly that a peer is gone. The smallest build omits it to
 /// save space.
-pub(crate) const PULSE: Feature =
-    Feature { name: "control", is_built: CONTROL.is_built, noun: "the quick detection of failures" };
+pub(crate) const PULSE: Feature = Feature { noun: "the quick detection of failures", ..ROOM_CONTROL };
 
 /// Whether a terminal can attach to a running node.
 pub(crate) const HAS_ATTACHING: bool = TERMINAL.is_built && CONTROL.is_built;
 
 /// Whether this build has `warren backup` and `warren restore`.
-pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
+pub(crate) const HAS_BACKUPS: bool = ROOM_CONTROL.is_built;
 
 /// Whether a part of this build needs tunnels, which are byte streams to a port or a service of a peer.
 pub(crate) const HAS_TUNNELS: bool = CONTROL.is_built;

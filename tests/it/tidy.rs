@@ -276,11 +276,12 @@ fn features_are_gated_at_the_edges_of_modules() {
 #[test]
 fn each_feature_turns_on_only_what_it_needs() {
     // The name, and the features that it turns on. More would open ports, give permissions, or change stored files.
-    let released = "autonat; control; dns; exec control pairing private; history; kad; mail private; \
-        mainline dns private quic stun; mdns; metrics; mqtt history; pairing control private; portmap; private; quic; \
-        relay-server; stun quic; terminal; transfers; web";
-    let others = "fuzzing internal quic stun; internal; libp2p-log; member-page; minimal; \
-        router autonat control dns mainline mdns pairing private quic stun";
+    let released = "autonat; control rooms; dns; exec control pairing private rooms; history rooms; kad rooms; \
+        mail private rooms; mainline dns private quic rooms stun; mdns; metrics rooms; mqtt history rooms; \
+        pairing control private rooms; portmap; private rooms; quic; relay-server rooms; stun quic; \
+        terminal rooms; transfers rooms; web rooms";
+    let others = "access autonat dns mdns quic stun; fuzzing internal quic stun; internal; libp2p-log; \
+        member-page; minimal rooms; rooms; router autonat control dns mainline mdns pairing private quic rooms stun";
     let features = cargo_features("Cargo.toml");
     for row in released.split("; ").chain(others.split("; ")) {
         let (mut on, mut rest) = (BTreeSet::new(), Vec::from_iter(row.split(' ').next()));
