@@ -3,6 +3,8 @@
 //! This layer depends on no other layer and opens no connections. The modules that the network crates also
 //! need live in `warren-base`, and are re-exported here under the same names.
 
+pub(crate) mod clocks;
+pub(crate) mod derivation;
 pub(crate) mod error_stream;
 pub(crate) mod features;
 pub(crate) mod files;

@@ -9,11 +9,12 @@ pub(crate) mod api;
 pub(crate) mod backup;
 pub(crate) mod blobs;
 pub(crate) mod boards;
+pub(crate) mod contacts;
 pub(crate) mod direct;
 pub(crate) mod directory;
 pub(crate) mod leaves;
 pub(crate) mod limits;
-#[cfg_attr(not(feature = "mainline"), path = "engine/meeting/inert.rs")]
+#[cfg_attr(not(any(feature = "access", feature = "mainline")), path = "engine/meeting/inert.rs")]
 pub(crate) mod meeting;
 pub(crate) mod node;
 pub(crate) mod pairing;
@@ -23,6 +24,7 @@ pub(crate) mod ports;
 pub(crate) mod pulse;
 pub(crate) mod relay_services;
 pub(crate) mod rendezvous;
+pub(crate) mod room_members;
 pub(crate) mod rooms;
 pub(crate) mod settings;
 pub(crate) mod state_dir;

@@ -2,7 +2,7 @@
 //!
 //! A member of a private room can have a name of the form `person/device`.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters
+//! The name of a contact means that contact in every command. Next come the names in the rosters
 //! of private rooms, and the names of this hub's leaves. A leaf chooses its own name, so it never wins a name
 //! against another peer: the name is refused as ambiguous instead.
 //!
@@ -23,8 +23,6 @@
 //! spell the device's name: see [`Directory::check_spelling`].
 
 pub(crate) mod leaves;
-pub(crate) mod limits;
-mod paired;
 mod people;
 mod removal;
 mod seen;
@@ -33,10 +31,7 @@ mod spelling;
 use libp2p::PeerId;
 
 use self::leaves::{FoundLeaf, LeafList};
-pub(crate) use self::{
-    paired::Paired,
-    seen::{Seen, SeenPeer},
-};
+pub(crate) use self::seen::{Seen, SeenPeer};
 use crate::{
     base::{
         features,

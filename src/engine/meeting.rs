@@ -44,7 +44,7 @@ use crate::{
         faults::{FaultList, Kind, faults},
         model::{Room, relation::Relation},
     },
-    engine::{limits::RELATIONS, rooms::Rooms},
+    engine::{limits::RELATIONS, room_members::RoomMembers},
     net::{
         discovery::mainline::{Mainline, Slot},
         nat::hole_punch::udp::Nat,
@@ -188,11 +188,9 @@ impl Meeting {
     }
 
     /// Updates [`Self::room_relations`] if the private rooms have changed.
-    pub(crate) fn update_room_relations(&mut self, rooms: &Rooms) {
-        let stamp = rooms.membership().private().relations_stamp();
-        if stamp != self.relations_stamp {
-            self.relations_stamp = stamp;
-            self.room_relations = rooms.membership().private().relations();
+    pub(crate) fn update_room_relations(&mut self, rooms: &dyn RoomMembers) {
+        if let Some(relations) = rooms.changed_relations(&mut self.relations_stamp) {
+            self.room_relations = relations;
         }
     }
 

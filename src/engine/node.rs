@@ -29,7 +29,7 @@ mod leaf_links;
 pub(crate) mod limits;
 mod link_reports;
 mod listening;
-#[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
+#[cfg_attr(not(any(feature = "access", feature = "mainline")), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
 mod monitoring;
@@ -452,7 +452,7 @@ impl Node {
                 self.relaying.on_attestation(caller, stream, self.swarm.behaviour(), &self.connections.table)
             }
             LoopEvent::Tunnel(caller, stream) => {
-                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
+                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &*self.rooms))
             }
             LoopEvent::Service(request) => {
                 let limits = &self.reloads.config().relay_limits;
@@ -509,11 +509,18 @@ impl Node {
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
-        self.paths
-            .with(|paths| path_events::poll(paths, &mut self.connections, &self.rooms, &mut self.swarm, now));
+        self.paths.with(|paths| {
+            path_events::poll(
+                paths,
+                &mut self.connections,
+                self.contacts.stored().list(),
+                &mut self.swarm,
+                now,
+            )
+        });
         Account::Discovery.switch();
         if !self.leaves.is_only_leaf() {
-            self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);
+            self.dht.poll(&*self.rooms, &mut self.swarm, &mut self.connections, now);
         }
         self.poll_meeting(now);
         Account::Nat.switch();
@@ -521,7 +528,7 @@ impl Node {
         Account::Tunnels.switch();
         if let Some(tunnels) = self.tunnels.get_mut() {
             tunnels.set_seeking(self.meeting.is_on());
-            tunnels.poll(&self.rooms, now);
+            tunnels.poll(&*self.rooms, now);
         }
         self.poll_boards(now);
         // The rooms need this node's addresses only when they announce it to the other members.
@@ -545,7 +552,7 @@ impl Node {
 
     fn poll_meeting(&mut self, now: Instant) {
         let mut cx = meeting::Context {
-            rooms: &self.rooms,
+            rooms: &*self.rooms,
             contacts: self.contacts.stored(),
             pairing: self.pairing.get(),
             exposure: &self.exposure,
@@ -563,7 +570,7 @@ impl Node {
         let book = &mut self.connections.book;
         let metrics = &mut self.api.metrics;
         if let Some((room, peers)) =
-            self.dht.on_event(event, &self.rooms, &mut self.swarm, book, metrics, now)
+            self.dht.on_event(event, &*self.rooms, &mut self.swarm, book, metrics, now)
         {
             self.on_providers(&room, peers, now);
         }
@@ -703,7 +710,7 @@ impl Node {
             leaves: &self.leaves,
             leaf_alerts,
             listen: &self.reloads.config().listen,
-            has_contacts: !self.contacts.stored().list().contacts.is_empty(),
+            contacts: self.contacts.stored(),
             proxy_advice: self.paths.get().and_then(Paths::advice),
             gravest_fault,
         });

@@ -51,7 +51,7 @@ use crate::{
     base::{features, logs},
     engine::{
         peering::{Connections, Network},
-        rooms::Rooms,
+        settings::contacts::ContactList,
     },
     net::{
         connections::{dial_error::describe, upkeep::PING},
@@ -213,7 +213,7 @@ impl Paths {
     pub(crate) fn poll(
         &mut self,
         connections: &Connections,
-        rooms: &Rooms,
+        contacts: &ContactList,
         network: &mut dyn Network,
         now: Instant,
     ) {
@@ -237,7 +237,7 @@ impl Paths {
                 }
             }
         }
-        let is_contact = |peer: &PeerId| rooms.membership().contact_name(peer).is_some();
+        let is_contact = |peer: &PeerId| contacts.get(peer).is_some();
         // Hole punching dials the addresses in this machine's own networks.
         let is_elsewhere = |addr: &&Multiaddr| {
             scope::ip_of(addr).is_some_and(|ip| !connections.book.networks().is_on_link(ip))

@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     base::{features, logs, model::Room, rate_limit::Bucket},
-    engine::rooms::{RoomEvent, Rooms, history},
+    engine::room_members::{HISTORY_PROTOCOL, RoomEvent, RoomMembers},
     net::{
         connections::{
             address_book::{Book, Source, store::Store},
@@ -228,7 +228,7 @@ struct View<'a> {
     book: &'a Book,
     dialing: &'a Dialing,
     table: &'a ConnectionTable,
-    rooms: &'a Rooms,
+    rooms: &'a dyn RoomMembers,
     now: Instant,
 }
 
@@ -250,7 +250,7 @@ impl ConnectionView for View<'_> {
     }
 
     fn neighbours(&self, room: &Room) -> usize {
-        self.rooms.membership().receiving_neighbours(room)
+        self.rooms.receiving_neighbours(room)
     }
 
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool {
@@ -259,15 +259,12 @@ impl ConnectionView for View<'_> {
         if self.now >= since + limits::PENDING_NEIGHBOUR {
             return false;
         }
-        let is_neighbour =
-            self.rooms.membership().members(room).is_some_and(|members| members.is_neighbour(peer));
-        !is_neighbour
+        !self.rooms.neighbours(room).contains(peer)
     }
 
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
         // A full table of members may have forgotten the peer, which is no reason to dial it.
-        let members = self.rooms.membership().members(room);
-        members.is_some_and(|members| members.is_full() || members.member(peer).is_some())
+        self.rooms.is_online(room, peer) != Some(false)
     }
 }
 
@@ -373,7 +370,7 @@ impl Connections {
     /// that this node has sent so far, and `messages.1` the number that it has shown.
     pub(crate) fn poll(
         &mut self,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         messages: (u32, u32),
         network: &mut dyn Network,
         now: Instant,
@@ -415,7 +412,7 @@ impl Connections {
     pub(crate) fn on_room(
         &mut self,
         event: RoomEvent,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         network: &mut dyn Network,
         now: Instant,
     ) {
@@ -476,7 +473,7 @@ impl Connections {
     pub(crate) fn on_established(
         &mut self,
         Established { peer, id, addr, is_inbound }: Established,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         network: &mut dyn Network,
         now: Instant,
     ) -> Change {
@@ -661,7 +658,7 @@ impl Connections {
         // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
         entry.agent = Some(info.agent_version.chars().take(AGENT_CHARS).collect());
         entry.is_relay = info.protocols.contains(&relay::HOP);
-        entry.keeps_history = info.protocols.contains(&history::service::PROTOCOL);
+        entry.keeps_history = info.protocols.contains(&HISTORY_PROTOCOL);
         let named_quic_addr =
             info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
         entry.named_quic_port = named_quic_addr.and_then(ServerName::at).map(|server| server.port);
@@ -675,7 +672,7 @@ impl Connections {
         &mut self,
         room: &Room,
         peer: PeerId,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         network: &mut dyn Network,
         now: Instant,
     ) {
@@ -685,7 +682,7 @@ impl Connections {
         self.schedule_dials(now);
     }
 
-    fn view<'a>(&'a self, rooms: &'a Rooms, now: Instant) -> View<'a> {
+    fn view<'a>(&'a self, rooms: &'a dyn RoomMembers, now: Instant) -> View<'a> {
         View { book: &self.book, dialing: &self.dialing, table: &self.table, rooms, now }
     }
 
@@ -701,8 +698,8 @@ fn is_direct_name(addr: &Multiaddr) -> bool {
 }
 
 /// Whether a room has more neighbours than it needs.
-fn has_surplus(rooms: &Rooms) -> bool {
-    rooms.membership().iter().any(|(_, members)| members.neighbours() > ROOM_LINKS)
+fn has_surplus(rooms: &dyn RoomMembers) -> bool {
+    rooms.joined().iter().any(|room| rooms.neighbours(room).len() > ROOM_LINKS)
 }
 
 /// Returns the peer that these addresses lead to, if they name one. They must all belong to one peer.

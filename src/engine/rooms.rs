@@ -8,6 +8,7 @@
 
 mod abridging;
 mod authors;
+mod border;
 pub(crate) mod clock;
 pub(crate) mod endings;
 pub(crate) mod envelope;
@@ -31,7 +32,7 @@ mod signature;
 mod weak_key;
 
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
-pub(crate) use self::service::{Context, RoomEvent, Rooms, StreamResult};
+pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::link_progress::LinkProgress,
     service::{

@@ -14,7 +14,7 @@ use crate::{
         store,
     },
     engine::{
-        directory::limits,
+        contacts::CONTACTS_FILE_BYTES,
         leaves::hub_of,
         settings::{
             Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
@@ -93,7 +93,7 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
 
 /// Reads the stored contacts. The list is empty if the file is unreadable or from a later version.
 fn read_contacts(kept: Option<&Kept>) -> ContactList {
-    let bytes = kept.and_then(|kept| store::read(&kept.contacts(), limits::CONTACTS_FILE_BYTES).ok());
+    let bytes = kept.and_then(|kept| store::read(&kept.contacts(), CONTACTS_FILE_BYTES).ok());
     ContactList::parse(&bytes.filter(|bytes| !store::is_later_version(bytes)).unwrap_or_default()).0
 }
 

@@ -16,7 +16,7 @@ use crate::{
 
 /// Maximum number of bytes of a file that are buffered for the summary. The largest file that the summary
 /// needs is the list of contacts.
-const SUMMARIZED_BYTES: usize = crate::engine::directory::limits::CONTACTS_FILE_BYTES as usize;
+const SUMMARIZED_BYTES: usize = crate::engine::contacts::CONTACTS_FILE_BYTES as usize;
 
 /// Maximum number of rooms of one kind in a summary. It is more than a node remembers.
 const MAX_LISTED_ROOMS: usize = 1024;

@@ -24,11 +24,12 @@ use ring::aead::{Aad, NONCE_LEN, Nonce};
 
 use super::limits;
 use crate::{
-    base::{identity::public_ed25519, random},
-    engine::{
-        limits::PRESENCE_ADDRESSES,
-        rooms::private::keys::{self, Derivation},
+    base::{
+        derivation::{self, Derivation},
+        identity::public_ed25519,
+        random,
     },
+    engine::limits::PRESENCE_ADDRESSES,
     net::{address::Endpoint, nat::hole_punch::udp::Nat},
 };
 
@@ -212,7 +213,7 @@ impl SlotKey {
 
     /// Derives a slot's key pair from a secret. `context` distinguishes the slots of that secret.
     fn new(secret: &[u8], context: &[u8]) -> Option<Self> {
-        let signer = keys::signer(*derivation(secret).secret(b"slot", context).ok()?).ok()?;
+        let signer = derivation::signer(*derivation(secret).secret(b"slot", context).ok()?).ok()?;
         Some(SlotKey { public: public_ed25519(&signer)?, signer })
     }
 }
@@ -331,7 +332,7 @@ mod tests {
         #[test]
         fn any_plaintext_is_no_panic(mut plain: Vec<u8>) {
             let cipher = derivation(&SECRET).cipher(b"card", &[]).expect("a key");
-            cipher.seal_in_place_append_tag(keys::nonce(), Aad::from(SLOT), &mut plain).expect("seals");
+            cipher.seal_in_place_append_tag(derivation::nonce(), Aad::from(SLOT), &mut plain).expect("seals");
             prop_assert!(PeerRecord::open(&[&[0; 12][..], &plain].concat(), &SECRET, &SLOT).is_none());
         }
     }

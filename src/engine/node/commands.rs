@@ -4,7 +4,10 @@
 //! request queue (see [`crate::engine::api`]). A handler either returns a result, which is sent at once, or
 //! passes the answer's channel to a subsystem, which may reply later.
 
-use std::time::{Instant, SystemTime};
+use std::{
+    sync::Arc,
+    time::{Instant, SystemTime},
+};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -14,7 +17,7 @@ use crate::{
     engine::{
         api::{
             Answer, AnswerSender, Command, MailCommand, Neglected, PayloadCommand, PeerInfo, Refusal,
-            Request, SendMode,
+            Request, SendMode, TunnelCommand,
             internal::{InternalRequest, StreamService},
             reply,
         },
@@ -271,8 +274,7 @@ impl Node {
             }
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
-                let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
+                return self.on_tunnel_command(command, &answer);
             }
             Command::Ping { peer, timeout } if features::CONTROL.is_built => {
                 let Err(refusal) = self.ping(&peer, timeout, &answer) else { return };
@@ -364,10 +366,29 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.send_messages(Some(room), messages, mode, (client, None), cx));
     }
 
+    fn on_tunnel_command(&mut self, command: TunnelCommand, answer: &AnswerSender) {
+        let result = match command {
+            TunnelCommand::Open(open) => {
+                return self.tunnels.with(|tunnels| tunnels.open(open, None, answer));
+            }
+            TunnelCommand::Serve { service, from, calls } => self
+                .serve_streams(StreamService { service, from, namings: Vec::new(), calls: Arc::new(calls) })
+                .map(|()| Answer::Done),
+            TunnelCommand::Resolve(name) => {
+                let mut directory = self.directory();
+                directory.resolve_and_address(&name).map(|peer| Answer::Peer(peer, directory.name_of(&peer)))
+            }
+            TunnelCommand::Fleet { or_members } => {
+                self.remotely_controlled_nodes(or_members).map(Answer::Fleet)
+            }
+        };
+        reply(answer, result);
+    }
+
     fn serve_streams(&mut self, service: StreamService) -> Result<(), Refusal> {
         let StreamService { service, from, namings, calls } = service;
         let tunnels = self.tunnels.get_mut().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
-        tunnels.serve(service, from, namings, calls, &self.rooms).map(drop)
+        tunnels.serve(service, from, namings, calls, &*self.rooms).map(drop)
     }
 
     pub(super) fn connect(&mut self, addr: Multiaddr) -> Result<(), Refusal> {

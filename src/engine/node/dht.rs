@@ -19,7 +19,7 @@ use crate::{
     engine::{
         peering::{Connections, limits::ROOM_NEIGHBOURS},
         rendezvous::Rendezvous,
-        rooms::Rooms,
+        room_members::RoomMembers,
         settings::Config,
     },
     net::{
@@ -193,7 +193,7 @@ impl Dht {
     /// Starts the queries that are due, and advances the running ones.
     pub(super) fn poll(
         &mut self,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         swarm: &mut Swarm<Behaviour>,
         Connections { book, is_strained, .. }: &mut Connections,
         now: Instant,
@@ -211,8 +211,8 @@ impl Dht {
             rendezvous.routes(table_size, now);
         }
         rendezvous.set_findable(book.is_findable(), now);
-        for room in rooms.membership().room_names() {
-            let has_enough_neighbours = rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS;
+        for room in rooms.joined() {
+            let has_enough_neighbours = rooms.receiving_neighbours(room) >= ROOM_NEIGHBOURS;
             rendezvous.satisfied(room, has_enough_neighbours, now);
         }
         // `is_strained` means that this node or its neighbours are short of CPU.
@@ -231,7 +231,7 @@ impl Dht {
         &mut self,
         peer: PeerId,
         info: &Introduction,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         swarm: &mut Swarm<Behaviour>,
         connections: &mut Connections,
         now: Instant,
@@ -247,7 +247,7 @@ impl Dht {
     pub(super) fn on_event(
         &mut self,
         event: Event,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         swarm: &mut Swarm<Behaviour>,
         book: &mut Book,
         metrics: &mut Metrics,
@@ -312,13 +312,13 @@ struct KademliaIo<'a> {
     pending_requests: &'a mut usize,
     rendezvous: &'a Rendezvous,
     hidden_addrs: &'a [Multiaddr],
-    rooms: &'a Rooms,
+    rooms: &'a dyn RoomMembers,
 }
 
 impl<'a> KademliaIo<'a> {
     fn split_from(
         dht: &'a mut Dht,
-        rooms: &'a Rooms,
+        rooms: &'a dyn RoomMembers,
         swarm: &'a mut Swarm<Behaviour>,
         book: &'a mut Book,
     ) -> (&'a mut Kademlia, Self) {
@@ -333,9 +333,7 @@ impl Network for KademliaIo<'_> {
     }
 
     fn is_fellow(&self, peer: &PeerId, key: Option<RoomKey>) -> bool {
-        let mut rooms =
-            self.rendezvous.satisfied_rooms(key).filter_map(|room| self.rooms.membership().members(room));
-        rooms.any(|members| members.member(peer).is_some())
+        self.rendezvous.satisfied_rooms(key).any(|room| self.rooms.is_online(room, peer) == Some(true))
     }
 
     fn dial(&mut self, (peer, addrs): Contact) -> bool {

@@ -19,6 +19,7 @@ use crate::{
             advice::{NOTHING_TO_DO, WaysIn, remedy},
             devices::LeafAlerts,
         },
+        contacts::Paired,
         meeting::Meeting,
         rooms::{Rooms, members::Members},
     },
@@ -38,8 +39,7 @@ pub(super) struct Sources<'a> {
     pub(super) leaf_alerts: &'a LeafAlerts,
     /// The configured listen addresses.
     pub(super) listen: &'a [Multiaddr],
-    /// Whether this node has any contacts.
-    pub(super) has_contacts: bool,
+    pub(super) contacts: &'a Paired,
     /// Advice about the proxy, which matters only while a named host is down.
     pub(super) proxy_advice: Option<String>,
     /// The gravest of the active faults.
@@ -48,7 +48,7 @@ pub(super) struct Sources<'a> {
 
 /// Returns the state of the named hosts, and the advice. The caller adds the uplinks.
 pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
-    let Sources { ref connectivity, rooms, meeting, leaves, .. } = sources;
+    let Sources { ref connectivity, rooms, contacts, meeting, leaves, .. } = sources;
     let membership = rooms.membership();
     let addrs = connectivity.addresses_for_users();
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
@@ -72,9 +72,10 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
 
     let is_down = |host: &NamedHost| host.state == HostState::Down;
     let host_down = needed_hosts.iter().find(|host| is_down(host));
-    let has_only_contacts =
-        !connectivity.is_relay() && sources.has_contacts && membership.room_names().is_empty();
-    let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
+    let has_only_contacts = !connectivity.is_relay()
+        && !contacts.list().contacts.is_empty()
+        && membership.room_names().is_empty();
+    let meeting_advice = meeting::advice(meeting, rooms, contacts, connectivity, has_only_contacts);
     let remaining_step = match host_down {
         Some(host) => Some(remedy(host)),
         // A leaf dials its hub, and nobody has to reach it.

@@ -34,6 +34,7 @@ use crate::{
         api::Event,
         directory::Directory,
         peering::{self, Change, Established},
+        room_members::RoomEvent,
         rooms,
     },
     net::{
@@ -258,7 +259,7 @@ impl Node {
         if let Some(resolution) = &resolution {
             established.addr = resolution.answered.clone();
         }
-        let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
+        let change = self.connections.on_established(established, &*self.rooms, &mut self.swarm, now);
         if features::DNS.is_built
             && let Some(resolution) = resolution
         {
@@ -331,7 +332,7 @@ impl Node {
                 self.dht.on_dial_failure(*peer, now);
             }
         }
-        if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &self.rooms, now) {
+        if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &*self.rooms, now) {
             event_bus.emit(Event::Problem(format!("no connection to {addr}: {why}")));
         }
     }
@@ -363,7 +364,7 @@ impl Node {
             return;
         }
         self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
-        self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
+        self.dht.on_identified(peer, info, &*self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             relaying::on_relay_found(
                 peer,
@@ -396,33 +397,33 @@ impl Node {
             match &event {
                 // A private room whose key this node lacks is not looked up in the DHT. Its DHT key would be
                 // that of the public room with the same name.
-                rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
-                rooms::RoomEvent::Joined(room) => {
+                RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
+                RoomEvent::Joined(room) => {
                     relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
                 }
-                rooms::RoomEvent::Left(room) => {
+                RoomEvent::Left(room) => {
                     relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_left(room);
                 }
-                rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
-                rooms::RoomEvent::Addresses(_, peer, _) => {
+                RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
+                RoomEvent::Addresses(_, peer, _) => {
                     self.pulse.with(|pulse| pulse.on_announcement(now));
                     relaying::on_announcement(*peer, &self.rooms, self.swarm.behaviour_mut());
                 }
                 // A card names the peer's mailbox, which stores its direct messages while it is offline.
-                rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
+                RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                     let seen = directory.see(*peer);
                     self.mail.with(|mail| mail.on_address_record(seen, card, now));
                 }
                 _ => {}
             }
-            self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
+            self.connections.on_room(event, &*self.rooms, &mut self.swarm, now);
         }
         // The member list of a private room may have changed.
         if self.rooms.membership_mut().take_roster_changed() {
-            self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
+            self.tunnels.with(|tunnels| tunnels.review(&*self.rooms));
             self.drop_mail_for_removed();
             relaying::update_members(&self.rooms, &mut self.swarm);
             // An owner may have listed this node, to which a family's relay has refused a reservation so far.
@@ -442,7 +443,7 @@ impl Node {
         // Peers can find this node if it has a reservation at a relay.
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
-        self.connections.poll(&self.rooms, message_counts, &mut self.swarm, now);
+        self.connections.poll(&*self.rooms, message_counts, &mut self.swarm, now);
         let news = std::mem::take(&mut self.connections.network_news);
         if news.has_moved {
             self.traversal.on_moved(now);

@@ -37,6 +37,7 @@ use crate::{
         leaves::{Approval, Leaves, Renaming, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
+        tunnels::limits::FLEET_NODES,
     },
     net::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
 };
@@ -291,9 +292,6 @@ impl Node {
                 if leaves.hub.has(&open.peer) && !self.connections.table.has(&open.peer) =>
             {
                 Err(Refusal::Tunnel("the leaf is not connected to this hub".into()))
-            }
-            Command::Tunnel(TunnelCommand::Fleet { or_members }) => {
-                self.remotely_controlled_nodes(*or_members)
             }
             Command::Accept(Invitation { secret: Some(Secret { is_leaf: true, .. }), .. }) => {
                 return self.join_hub(request);
@@ -562,12 +560,46 @@ impl Node {
 
     /// Lists the nodes that this node controls remotely (`--fleet`, the other meaning of "fleet"), with the
     /// leaves of the rooms that the option names. Without the option, `or_members` allows the members of all
-    /// rooms instead, and all leaves are added. Returns `None` in a build without tunnels.
-    fn remotely_controlled_nodes(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
-        let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
-        let mut nodes = tunnels.fleet(or_members, &self.rooms)?;
-        self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.config().tunnels.fleet);
-        Ok(Some(Answer::Fleet(nodes)))
+    /// rooms instead, and all leaves are added.
+    pub(super) fn remotely_controlled_nodes(
+        &self,
+        or_members: bool,
+    ) -> Result<Vec<(PeerId, Option<Nick>)>, Refusal> {
+        let membership = self.rooms.membership();
+        let fleet = &self.reloads.config().tunnels.fleet;
+        let mut nodes = vec![(membership.local(), Some(membership.nick().clone()))];
+        let mut add = |peer: &PeerId| {
+            if nodes.iter().all(|(known, _)| known != peer) {
+                nodes.push((*peer, membership.name_of(peer)));
+            }
+        };
+        match &**fleet {
+            [] if or_members => {
+                for (_, members) in membership.iter() {
+                    for (peer, _) in members.iter() {
+                        add(peer);
+                    }
+                }
+            }
+            [] => {
+                return Err(Refusal::Tunnel(
+                    "this would go to all members of all rooms; name your nodes with --fleet".into(),
+                ));
+            }
+            named => {
+                for grantee in named {
+                    for peer in &membership.peers_of(grantee) {
+                        add(peer);
+                    }
+                }
+            }
+        }
+        // Any peer can make up members, so their number is limited.
+        if fleet.is_empty() {
+            nodes.truncate(1 + FLEET_NODES);
+        }
+        self.devices().add_leaves_to_fleet(&mut nodes, fleet);
+        Ok(nodes)
     }
 
     /// Returns the answer to a command that has made `change`: the room's members and leaves.

@@ -27,12 +27,12 @@ use crate::{
     },
     engine::{
         api::MainlineStatus,
-        directory::Paired,
+        contacts::Paired,
         limits,
         meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
         pairing::Pairing,
         peering::Connections,
-        rooms::Rooms,
+        room_members::RoomMembers,
         settings::{Config, DEFAULT_ROOM},
     },
     net::{
@@ -50,7 +50,7 @@ use crate::{
 
 /// The subsystems that [`poll`] reads, and those with which it dials.
 pub(super) struct Context<'a> {
-    pub(super) rooms: &'a Rooms,
+    pub(super) rooms: &'a dyn RoomMembers,
     /// The peers that this node has paired with.
     pub(super) contacts: &'a Paired,
     /// The open pairings. `None` in a build without pairing.
@@ -97,7 +97,7 @@ pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) ->
         dial_and_punch(request, meeting.nat(), cx, now);
     }
     let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
-    Some(describe(meeting.take_if_unreported(trouble)?, cx.rooms, &cx.connectivity()))
+    Some(describe(meeting.take_if_unreported(trouble)?, cx.rooms, cx.contacts, &cx.connectivity()))
 }
 
 /// Returns the state of the DHT client, or `None` while the DHT is off.
@@ -127,13 +127,14 @@ pub(super) fn external_ip(meeting: &Meeting) -> Option<IpAddr> {
 /// `has_only_contacts`: the node is in no room and only waits for its contacts, so being alone is no problem.
 pub(super) fn advice(
     meeting: &Meeting,
-    rooms: &Rooms,
+    rooms: &dyn RoomMembers,
+    contacts: &Paired,
     connectivity: &Connectivity<'_>,
     has_only_contacts: bool,
 ) -> Option<String> {
     let is_alone = !connectivity.is_relay() && !has_only_contacts && connectivity.table().is_empty();
     let advice = match trouble(meeting, rooms, connectivity, Instant::now()) {
-        Some(trouble) => return Some(describe(trouble, rooms, connectivity)),
+        Some(trouble) => return Some(describe(trouble, rooms, contacts, connectivity)),
         None if meeting.is_on() => {
             "nobody else seems to be online; this node waits for other members in the mainline DHT; one that cannot get through is told why, \
             and may need a relay"
@@ -150,11 +151,11 @@ pub(super) fn advice(
 /// Returns why the node cannot meet a peer, if that is known.
 fn trouble(
     meeting: &Meeting,
-    rooms: &Rooms,
+    rooms: &dyn RoomMembers,
     connectivity: &Connectivity<'_>,
     now: Instant,
 ) -> Option<Trouble> {
-    let is_alone = !rooms.membership().iter().any(|(_, members)| members.has_neighbour());
+    let is_alone = rooms.joined().iter().all(|room| rooms.neighbours(room).is_empty());
     meeting.trouble(has_udp(connectivity.traversal(), connectivity.table()), is_alone, now)
 }
 
@@ -166,9 +167,14 @@ fn has_udp(traversal: &Traversal, table: &ConnectionTable) -> bool {
 }
 
 /// Formats the advice for an obstacle, with the name of the peer that it concerns.
-fn describe((obstacle, peer): Trouble, rooms: &Rooms, connectivity: &Connectivity<'_>) -> String {
-    let name =
-        peer.map(|peer| rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
+fn describe(
+    (obstacle, peer): Trouble,
+    rooms: &dyn RoomMembers,
+    contacts: &Paired,
+    connectivity: &Connectivity<'_>,
+) -> String {
+    let name_of = |peer| contacts.list().name_of(&peer).or_else(|| rooms.name_of(&peer));
+    let name = peer.map(|peer| name_of(peer).map_or(peer.to_base58(), |name| name.to_string()));
     let other = name.as_deref().unwrap_or("the other node");
     if connectivity.relays().next().is_some() {
         obstacle.advice_with_relay(other)
@@ -231,7 +237,7 @@ impl TargetList<'_> {
 /// A peer is leased if a subsystem has requested a connection to it.
 fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
-    let membership = cx.rooms.membership();
+    let rooms = cx.rooms;
     let room_relations = meeting.room_relations();
     let is_connected = |peer: &PeerId| connections.table.has(peer);
     let mut list = TargetList {
@@ -250,22 +256,19 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
         list.add_private(relation, if is_awaited { Want::Awaited } else { Want::No });
     }
     for (room, relation) in room_relations {
-        // `None` if no member of the room is connected.
-        let members = membership.members(room).filter(|members| members.has_neighbour());
-        let want = match (relation.with, members) {
-            (With::Peer(peer), _) if connections.awaits_leased_peer(&peer) => Want::Awaited,
-            (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
-                Want::Missing
-            }
-            (With::Host, None) => Want::Awaited,
-            (With::Members, None) => Want::Missing,
+        let is_alone = rooms.neighbours(room).is_empty();
+        let want = match relation.with {
+            With::Peer(peer) if connections.awaits_leased_peer(&peer) => Want::Awaited,
+            With::Peer(peer) if is_alone || rooms.is_online(room, &peer) != Some(true) => Want::Missing,
+            With::Host if is_alone => Want::Awaited,
+            With::Members if is_alone => Want::Missing,
             _ => Want::No,
         };
         list.add_private(*relation, want);
     }
 
-    let local = membership.local();
-    let has_no_neighbour = |room| membership.members(room).is_some_and(|members| !members.has_neighbour());
+    let local = *cx.swarm.local_peer_id();
+    let has_no_neighbour = |room| rooms.joined().contains(room) && rooms.neighbours(room).is_empty();
     let inviters =
         meeting.invitation_targets().iter().filter(|(room, _)| has_no_neighbour(room)).map(|(_, peer)| *peer);
     let relays = cx.swarm.behaviour().relay_client.reservations().named_peers();
@@ -281,9 +284,9 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
 
     // Others may look for this node by its ID. Any public room counts, because an invitation to it outlasts a
     // restart, and nothing records that one was made.
-    let is_public = |room: &Room| !membership.is_private(room) && room.as_str() != DEFAULT_ROOM;
+    let is_public = |room: &Room| !rooms.is_private(room) && room.as_str() != DEFAULT_ROOM;
     let has_invited = meeting.invitation_targets().iter().any(|(_, peer)| *peer == local);
-    if cx.exposure.is_relay() || has_invited || membership.room_names().iter().any(is_public) {
+    if cx.exposure.is_relay() || has_invited || rooms.joined().iter().any(is_public) {
         list.add_by_peer_id(&local, With::Guests, Want::No);
     }
     list.targets

@@ -128,7 +128,7 @@ impl Node {
                 pairing.add_possible_host(*peer, Some(name), now);
             }
         }
-        self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
+        self.connections.on_found(name, peers, &*self.rooms, &mut self.swarm, now);
     }
 
     /// Does the work that an event of the pairing protocol asks for.

@@ -18,7 +18,8 @@ use crate::{
     engine::{
         api::{Answer, PayloadCommand, Refusal, Request, Storage, reply},
         blobs::{Blobs, Event, View},
-        rooms::{RoomEvent, Rooms},
+        room_members::RoomEvent,
+        rooms::Rooms,
         settings::Config,
     },
     net::{

@@ -123,7 +123,7 @@ impl Node {
                 effects.ended_permissions.push(permission);
             }
         }
-        self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
+        self.tunnels.with(|tunnels| tunnels.review(&*self.rooms));
         // For each removed device, report the contact name and the permissions that it still has here.
         effects.holders = self.with_contacts(|contacts, cx| {
             removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     base::{features, flat::FlatSet, logs, model::Room},
-    engine::rooms::Rooms,
+    engine::room_members::RoomMembers,
     net::{
         connections::{
             address_book::Source,
@@ -88,13 +88,12 @@ impl Connections {
     /// Cancels the back-off of the peers that are likely to know of a private room's new key, while this node
     /// waits to confirm its own key. These are the room's owners, and the members whose connections have just
     /// closed.
-    pub(super) fn hurry_key_holders(&mut self, rooms: &Rooms, now: Instant) {
-        let private = rooms.membership().private();
-        if !private.has_keys_to_confirm() {
+    pub(super) fn hurry_key_holders(&mut self, rooms: &dyn RoomMembers, now: Instant) {
+        if !rooms.has_keys_to_confirm() {
             return self.expected.end_wait();
         }
         let lost: Vec<PeerId> = self.expected.with_reason(ExpectedBecause::LostConnection, now).collect();
-        for (room, peer) in private.peers_to_ask_for_keys(&lost) {
+        for (room, peer) in rooms.peers_to_ask_for_keys(&lost) {
             if peer != self.local && !self.table.has(&peer) && self.expected.try_hurry(peer, now) {
                 self.bootstraps.end_back_off(&peer, now);
                 self.book.end_back_off(peer, now);
@@ -110,7 +109,7 @@ impl Connections {
         &mut self,
         room: &Room,
         peers: Vec<(PeerId, Vec<Multiaddr>)>,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         network: &mut dyn Network,
         now: Instant,
     ) {
@@ -175,7 +174,12 @@ impl Connections {
     }
 
     /// Dials the candidates that are due, as far as the limit on concurrent dials allows.
-    pub(super) fn dial_candidates(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+    pub(super) fn dial_candidates(
+        &mut self,
+        rooms: &dyn RoomMembers,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
         if self.next_dial_at.is_none_or(|due| due > now) {
             return;
         }
@@ -265,7 +269,7 @@ impl Connections {
         peer: Option<PeerId>,
         id: ConnectionId,
         error: &DialError,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
@@ -302,7 +306,7 @@ impl Connections {
     }
 
     /// Records a failed dial in the address book and among the candidates.
-    fn record_failure(&mut self, peer: PeerId, error: &DialError, rooms: &Rooms, now: Instant) {
+    fn record_failure(&mut self, peer: PeerId, error: &DialError, rooms: &dyn RoomMembers, now: Instant) {
         let Self { book, dialing, table, candidates, .. } = self;
         match error {
             DialError::DialPeerConditionFalse(_) => return,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::{
     base::rate_limit::Rate,
-    engine::rooms::limits::{PRESENCE_DELAY, PRESENCE_INTERVAL},
     net::{
         connections::limits::{CHECK_TIMEOUT, CONNECTIONS_LOW, ROOM_LINKS},
         discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
@@ -65,7 +64,7 @@ pub(crate) const PENDING_NEIGHBOUR: Duration = Duration::from_secs(2);
 /// dialled although there are enough neighbours. Its silence may mean that the room is split in two.
 ///
 /// Without this delay, 30 nodes that started together each dialled their whole room, since none had received
-/// a message from the others yet. Members announce themselves at most every [`PRESENCE_INTERVAL`] while
+/// a message from the others yet. Members announce themselves at most every `PRESENCE_INTERVAL` while
 /// others join.
 pub const SILENT_CANDIDATE: Duration = Duration::from_secs(30);
 
@@ -85,8 +84,6 @@ pub(crate) const UNDER_CONNECTED: usize = 8;
 /// That is long enough for identify, subscriptions and a lookup that asks the peer again. Keeping a
 /// connection until the next lookup costs more than dialling again.
 pub(crate) const UNUSED_PEER: Duration = Duration::from_secs(60);
-
-const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());
 
 const _: () = assert!(CANDIDATE_DIALS + DHT_QUERIES * DHT_PATHS <= PENDING_OUTBOUND as usize);
 

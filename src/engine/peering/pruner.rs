@@ -13,7 +13,7 @@ use libp2p::{PeerId, swarm::ConnectionId};
 use super::{Connections, Network, has_surplus, limits};
 use crate::{
     base::{flat::FlatSet, logs},
-    engine::rooms::Rooms,
+    engine::room_members::RoomMembers,
     net::connections::{
         limits::CONNECTIONS_HIGH,
         pruning::{self, Link, PeerValue},
@@ -33,7 +33,7 @@ const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 impl Connections {
     /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that
     /// dialled closes an unused connection: the other end may need it.
-    pub(super) fn prune_unused(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+    pub(super) fn prune_unused(&mut self, rooms: &dyn RoomMembers, network: &mut dyn Network, now: Instant) {
         // While a room is empty, any peer may lead to its members.
         let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
         let keep_count = if is_seeking { limits::UNDER_CONNECTED } else { 0 };
@@ -51,15 +51,12 @@ impl Connections {
     }
 
     /// Closes connections to members of rooms that have more than they need.
-    pub(super) fn prune_surplus(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+    pub(super) fn prune_surplus(&mut self, rooms: &dyn RoomMembers, network: &mut dyn Network, now: Instant) {
         if !has_surplus(rooms) {
             return;
         }
-        let neighbours: Vec<FlatSet<PeerId>> = rooms
-            .membership()
-            .iter()
-            .map(|(_, members)| members.iter_neighbours().copied().collect())
-            .collect();
+        let neighbours: Vec<FlatSet<PeerId>> =
+            rooms.joined().iter().map(|room| rooms.neighbours(room).into_iter().collect()).collect();
         let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
         // `go` lists the peers to disconnect, and `again` says when to prune again.
         for peer in verdict.go {
@@ -73,7 +70,12 @@ impl Connections {
 
     /// Closes connections when there are more than `CONNECTIONS_HIGH`. Peers that use this node as their
     /// relay are left out.
-    pub(super) fn prune_to_low_water(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+    pub(super) fn prune_to_low_water(
+        &mut self,
+        rooms: &dyn RoomMembers,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
         let mut links = self.links(rooms, network);
         links.retain(|link| !network.is_served(&link.peer));
         let verdict = pruning::verdict(&links, self.book.networks(), now);
@@ -89,7 +91,7 @@ impl Connections {
     pub(super) fn enforce_connection_limit(
         &mut self,
         (peer, id): (PeerId, ConnectionId),
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
         network: &mut dyn Network,
     ) {
         // The connections that are being closed already may be enough to get back within the limit.
@@ -194,10 +196,10 @@ impl Connections {
     }
 
     /// Returns one `Link` for each connected peer, with the peer's value to this node.
-    fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
+    fn links(&self, rooms: &dyn RoomMembers, network: &dyn Network) -> Vec<Link> {
         let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
         let in_rooms: FlatSet<PeerId> =
-            rooms.membership().iter().flat_map(|(_, members)| members.iter_neighbours()).copied().collect();
+            rooms.joined().iter().flat_map(|room| rooms.neighbours(room)).collect();
         let relays = self.table.relays_in_use();
         self.table.links(|peer, is_wanted| {
             let is_relay = relays.contains(peer) || network.is_relay_in_use(peer);

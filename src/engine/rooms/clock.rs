@@ -21,7 +21,6 @@
 //! with its clock.
 
 mod neighbours;
-mod ntp;
 mod persistent;
 pub(super) mod reserve;
 #[cfg(test)]
@@ -41,7 +40,7 @@ use self::{
     reserve::{Bound, Lead, Renewal, UpperBound},
 };
 use super::{envelope::Header, limits};
-use crate::base::model::Timestamp;
+use crate::base::{clocks::CLOCK_STEP, model::Timestamp};
 
 /// Minimum number of IP networks whose neighbours can overrule this node's system clock.
 const CLOCK_NETWORKS: usize = 3;
@@ -277,7 +276,7 @@ impl Clock {
 
     /// Whether the system clock was set since the start, forwards or backwards.
     fn has_been_set(&self, wall: Timestamp, now: Instant) -> bool {
-        !wall.is_near(self.expected_wall(now), limits::CLOCK_STEP)
+        !wall.is_near(self.expected_wall(now), CLOCK_STEP)
     }
 
     /// Returns what the system clock should show if it was not set since the start.

@@ -10,6 +10,7 @@ use crate::{
     engine::{
         api::limits::EVENT_BYTES,
         limits::{CONTROL_EVENT_BYTES, DELIVERY, MAX_CLIENTS},
+        peering::limits::SILENT_CANDIDATE,
     },
     net::{
         connections::limits::{BROWSER_ADDRESS_BYTES, IDENTIFY_ADDRESS_BYTES, IDENTIFY_BYTES},
@@ -117,9 +118,6 @@ pub(crate) const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 /// just the previous one plus 1. That lasts long, since each millisecond has 65,536 timestamps.
 pub(crate) const CLOCK_COUNT: Duration = Duration::from_secs(1);
 
-/// A wall clock that differs this much from its expected value has been set.
-pub(crate) const CLOCK_STEP: Duration = Duration::from_secs(60);
-
 /// Maximum burst of writes of the upper bound, besides the writes at the start and at a clean shutdown. A
 /// clock that is set during boot needs two or three.
 pub(crate) const CLOCK_SAVES: u32 = 3;
@@ -208,3 +206,5 @@ const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 /// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a
 /// commit.
 pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
+
+const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());

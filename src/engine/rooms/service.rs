@@ -89,7 +89,10 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room, dating::Steady},
     },
-    engine::api::{Answer, Departure, EventBus, Refusal, Stats, log_page::LogRequest, reply, search::Search},
+    engine::{
+        api::{Answer, Departure, EventBus, Refusal, Stats, log_page::LogRequest, reply, search::Search},
+        room_members::RoomEvent,
+    },
     net::{
         gossip::{self, Router},
         protocols::{StreamEvent, Streams},
@@ -131,24 +134,6 @@ pub(crate) enum StreamResult {
     History(Box<StreamEvent<ExchangeResult>>),
     /// An event of the protocol of private rooms.
     Private(Box<Incoming>),
-}
-
-/// A change in a room that concerns the connection manager and the DHT.
-#[derive(Debug)]
-pub(crate) enum RoomEvent {
-    /// This node has joined a room.
-    Joined(Room),
-    /// This node has left a room.
-    Left(Room),
-    /// A connected peer subscribed to a room.
-    Neighbour(Room, PeerId),
-    /// A member announces its addresses.
-    Addresses(Room, PeerId, Vec<Multiaddr>),
-    /// A member announces the card of its mailbox. The card may be empty. Only occurs in a build that
-    /// addresses single peers.
-    Card(PeerId, Vec<u8>),
-    /// A member left.
-    Gone(Room, PeerId),
 }
 
 /// The file that has to be written before a command is answered.

@@ -1,6 +1,6 @@
 //! The contacts and permissions ([`Permission`]s) that a node stores, and the format of their file.
 //!
-//! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes
+//! This module only converts between the list and its text. `engine/contacts.rs` changes the list and writes
 //! it.
 //!
 //! ```text
@@ -162,6 +162,11 @@ impl ContactList {
     pub(crate) fn called(&self, name: &Nick) -> Option<&Contact> {
         let look = look_of(name);
         self.contacts.iter().find(|contact| look_of(&contact.name) == look)
+    }
+
+    /// Returns the name of a peer that is a contact.
+    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
+        self.get(peer).map(|contact| contact.name.clone())
     }
 
     /// Returns the peer that most recently gave up a name that looks like `name`.

@@ -32,12 +32,11 @@ use super::{
     session::REFUSAL,
 };
 use crate::{
-    base::{faults::FaultList, features, logs, model::Nick, timeout::io_timeout},
+    base::{faults::FaultList, features, logs, timeout::io_timeout},
     engine::{
-        api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal, TunnelCommand},
-        directory::Directory,
+        api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal},
         limits::TUNNEL_PLACES,
-        rooms::Rooms,
+        room_members::RoomMembers,
         settings::{
             ForwardRule, Grantee, Service, TunnelConfig,
             naming::{Naming, Validity},
@@ -149,7 +148,7 @@ impl Tunnels {
         &mut self,
         config: &TunnelConfig,
         ipv4_grants: Vec<(Service, Grantee)>,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
     ) {
         self.config = config.clone();
         self.ipv4_grants = ipv4_grants;
@@ -218,27 +217,6 @@ impl Tunnels {
         tunnel.map(|tunnel| tunnel.accepted.open()).unwrap_or_default()
     }
 
-    pub(crate) fn on_command(
-        &mut self,
-        command: TunnelCommand,
-        reply: &Reply,
-        directory: &mut Directory<'_>,
-    ) {
-        let rooms = directory.rooms;
-        let result = match command {
-            TunnelCommand::Open(open) => return self.open(open, None, reply),
-            TunnelCommand::Serve { service, from, calls } => {
-                self.serve(service, from, Vec::new(), Arc::new(calls), rooms)
-            }
-            TunnelCommand::Resolve(name) => {
-                directory.resolve_and_address(&name).map(|peer| Answer::Peer(peer, directory.name_of(&peer)))
-            }
-            TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
-        };
-        // The frontend may have stopped waiting.
-        let _ = reply.try_send(result);
-    }
-
     /// Serves the forwarded ports until a peer opens a stream, which must be passed to [`Self::on_stream`].
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
         loop {
@@ -278,7 +256,7 @@ impl Tunnels {
 
     /// Passes a peer's stream to its tunnel. A peer without any permission gets a refusal, and nothing that
     /// it sends is interpreted.
-    pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
+    pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &dyn RoomMembers) {
         let permissions = self.permissions(&caller.peer, rooms);
         if !permissions.is_empty() {
             // If there are too many tunnels, the peer tries again.
@@ -304,7 +282,7 @@ impl Tunnels {
 
     /// Reviews the permissions if that is due, and otherwise schedules a review: any event of the node may
     /// have changed the members of a private room.
-    pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
+    pub(crate) fn poll(&mut self, rooms: &dyn RoomMembers, now: Instant) {
         if self.next_review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
         } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
@@ -332,7 +310,7 @@ impl Tunnels {
         self.forwards.clear();
     }
 
-    /// Opens a channel to a peer's service. See [`TunnelCommand::Open`]. The frontend is refused as busy if
+    /// Opens a channel to a peer's service, for `TunnelCommand::Open`. The frontend is refused as busy if
     /// the tunnels hold too much memory, or if the channel cannot be set up or passed to a tunnel.
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
@@ -353,14 +331,14 @@ impl Tunnels {
         }
     }
 
-    /// Registers a frontend's service. See [`TunnelCommand::Serve`].
+    /// Registers a frontend's service, for `TunnelCommand::Serve`.
     pub(crate) fn serve(
         &mut self,
         service: Service,
         from: Vec<Grantee>,
         namings: Vec<Naming>,
         calls: Arc<dyn Calls>,
-        rooms: &Rooms,
+        rooms: &dyn RoomMembers,
     ) -> Result<Answer, Refusal> {
         self.served.retain(|served| served.calls.is_used());
         if self.frontend(&service).is_some() {
@@ -368,7 +346,7 @@ impl Tunnels {
         }
         for grantee in &from {
             if let Grantee::Room(room) = grantee
-                && !rooms.membership().is_private(room)
+                && !rooms.is_private(room)
             {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
@@ -384,59 +362,18 @@ impl Tunnels {
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    /// Returns this node and its fleet, which `--fleet` lists. Without that option, `or_members` allows the
-    /// members of all rooms instead.
-    pub(crate) fn fleet(
-        &self,
-        or_members: bool,
-        rooms: &Rooms,
-    ) -> Result<Vec<(PeerId, Option<Nick>)>, Refusal> {
-        let mut nodes = vec![(self.initiator.local, Some(rooms.membership().nick().clone()))];
-        let mut add = |peer: &PeerId| {
-            if nodes.iter().all(|(known, _)| known != peer) {
-                nodes.push((*peer, rooms.membership().name_of(peer)));
-            }
-        };
-        match &*self.config.fleet {
-            [] if or_members => {
-                for (_, members) in rooms.membership().iter() {
-                    for (peer, _) in members.iter() {
-                        add(peer);
-                    }
-                }
-            }
-            [] => {
-                return Err(Refusal::Tunnel(
-                    "this would go to all members of all rooms; name your nodes with --fleet".into(),
-                ));
-            }
-            named => {
-                for grantee in named {
-                    for peer in &rooms.membership().peers_of(grantee) {
-                        add(peer);
-                    }
-                }
-            }
-        }
-        // Any peer can make up members, so their number is limited.
-        if self.config.fleet.is_empty() {
-            nodes.truncate(1 + limits::FLEET_NODES);
-        }
-        Ok(nodes)
-    }
-
     /// Returns everything that a peer may use.
-    fn permissions(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Permission> {
+    fn permissions(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> Vec<Permission> {
         let mut permissions = Vec::new();
         if features::LEAVES.is_built && self.suspended == Some(*peer) {
             return permissions;
         }
         let mut grant = |service: &Service, grantee: &Grantee, frontend: Option<&Arc<dyn Calls>>| {
-            if rooms.membership().includes(grantee, peer) {
+            if rooms.includes(grantee, peer) {
                 let count = |grants: &[(Service, Grantee)]| {
                     grants
                         .iter()
-                        .filter(|(granted, to)| granted == service && rooms.membership().includes(to, peer))
+                        .filter(|(granted, to)| granted == service && rooms.includes(to, peer))
                         .count()
                 };
                 // ::1 is included unless all matching grants are for 127.0.0.1 only.
@@ -458,7 +395,7 @@ impl Tunnels {
         {
             let lacks_name = namings
                 .iter()
-                .any(|naming| naming.peer == *peer && rooms.membership().validity(naming) != Validity::Holds);
+                .any(|naming| naming.peer == *peer && rooms.validity(naming) != Validity::Holds);
             for grantee in from {
                 // A grant to the peer by its name is paused, but a grant to its room still applies.
                 let is_paused = lacks_name && *grantee == Grantee::Peer(*peer);
@@ -471,11 +408,9 @@ impl Tunnels {
     }
 
     /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
-    pub(crate) fn review(&mut self, rooms: &Rooms) {
+    pub(crate) fn review(&mut self, rooms: &dyn RoomMembers) {
         for ServedService { from, namings, .. } in &mut self.served {
-            for ended in
-                namings.iter().filter(|naming| rooms.membership().validity(naming) == Validity::Ended)
-            {
+            for ended in namings.iter().filter(|naming| rooms.validity(naming) == Validity::Ended) {
                 from.retain(|grantee| *grantee != Grantee::Peer(ended.peer));
             }
         }

@@ -71,7 +71,7 @@ mod tests {
     fn each_phrase_is_one_that_the_node_says() {
         let sources = [
             include_str!("../../../engine/api/advice.rs"),
-            include_str!("../../../engine/directory/paired.rs"),
+            include_str!("../../../engine/contacts.rs"),
             include_str!("../../../engine/meeting/obstacle.rs"),
             include_str!("../../../engine/node/contacts.rs"),
             include_str!("../../../engine/node/meeting.rs"),

@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, PeerId, Swarm};
 use super::behaviour::Behaviour;
 use crate::{
     base::{metrics::Metrics, model::Room},
-    engine::{peering::Connections, rooms::Rooms, settings::Config},
+    engine::{peering::Connections, room_members::RoomMembers, settings::Config},
     net::{connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks},
 };
 
@@ -53,13 +53,20 @@ impl Dht {
 
     pub(super) fn begin(&mut self, _: bool, _: &Swarm<Behaviour>, _: &Connections) {}
 
-    pub(super) fn poll(&mut self, _: &Rooms, _: &mut Swarm<Behaviour>, _: &mut Connections, _: Instant) {}
+    pub(super) fn poll(
+        &mut self,
+        _: &dyn RoomMembers,
+        _: &mut Swarm<Behaviour>,
+        _: &mut Connections,
+        _: Instant,
+    ) {
+    }
 
     pub(super) fn on_identified(
         &mut self,
         _: PeerId,
         _: &Introduction,
-        _: &Rooms,
+        _: &dyn RoomMembers,
         _: &mut Swarm<Behaviour>,
         _: &mut Connections,
         _: Instant,
@@ -69,7 +76,7 @@ impl Dht {
     pub(super) fn on_event(
         &mut self,
         event: Event,
-        _: &Rooms,
+        _: &dyn RoomMembers,
         _: &mut Swarm<Behaviour>,
         _: &mut Book,
         _: &mut Metrics,

@@ -9,15 +9,15 @@ use libp2p::{Swarm, identity::Keypair};
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
     engine::{
-        api::MainlineStatus, directory::Paired, meeting::Meeting, pairing::Pairing, peering::Connections,
-        rooms::Rooms, settings::Config,
+        api::MainlineStatus, contacts::Paired, meeting::Meeting, pairing::Pairing, peering::Connections,
+        room_members::RoomMembers, settings::Config,
     },
     net::{nat::Traversal, transport::Side},
 };
 
 /// The same fields as in `node/meeting.rs`, so that callers compile unchanged. None of them is read.
 pub(super) struct Context<'a> {
-    pub(super) rooms: &'a Rooms,
+    pub(super) rooms: &'a dyn RoomMembers,
     pub(super) contacts: &'a Paired,
     pub(super) pairing: Option<&'a Pairing>,
     pub(super) exposure: &'a Exposure,
@@ -42,6 +42,12 @@ pub(super) fn external_ip(_: &Meeting) -> Option<IpAddr> {
     None
 }
 
-pub(super) fn advice(_: &Meeting, _: &Rooms, _: &Connectivity<'_>, _: bool) -> Option<String> {
+pub(super) fn advice(
+    _: &Meeting,
+    _: &dyn RoomMembers,
+    _: &Paired,
+    _: &Connectivity<'_>,
+    _: bool,
+) -> Option<String> {
     None
 }

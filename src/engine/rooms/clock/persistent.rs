@@ -14,11 +14,17 @@ use smol::future;
 
 use super::{
     Clock,
-    ntp::{MARKER_FILES, Ntp},
     reserve::{Bound, Renewal, encode, load},
 };
 use crate::{
-    base::{limits::DISK_PATIENCE, logs, model::Timestamp, store::StateFile, timeout::timeout},
+    base::{
+        clocks::ntp::{MARKER_FILES, Ntp},
+        limits::DISK_PATIENCE,
+        logs,
+        model::Timestamp,
+        store::StateFile,
+        timeout::timeout,
+    },
     engine::rooms::{Settings, envelope::Header, limits},
 };
 

@@ -24,6 +24,7 @@ use std::{
 
 use crate::{
     base::{
+        clocks::CLOCK_STEP,
         faults::FaultList,
         model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
         store::{self, StateFile},
@@ -158,7 +159,7 @@ impl UpperBound {
     /// leaves. Returns `None` if the persisted bound is close enough.
     pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
-        if until.ahead(limits::CLOCK_STEP) >= self.persisted.until {
+        if until.ahead(CLOCK_STEP) >= self.persisted.until {
             return None;
         }
         self.persisted = Bound { until, ..Bound::default() };

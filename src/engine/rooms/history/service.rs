@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libp2p::{PeerId, Stream, StreamProtocol};
+use libp2p::{PeerId, Stream};
 use smol::future;
 
 use self::rates::SyncRates;
@@ -30,15 +30,13 @@ use super::{
 };
 use crate::{
     base::{model::Room, timeout::io_timeout},
+    engine::room_members::HISTORY_PROTOCOL,
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
 
 /// How long an exchange that a peer has begun keeps its slot, if all slots are taken and another peer needs
 /// one.
 const HISTORY_SLOT: Duration = Duration::from_secs(5);
-
-/// The protocol of exchanges. A peer offers it if its history is enabled.
-pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
 
 /// The running and planned exchanges with neighbours.
 pub(crate) struct Exchanges {
@@ -61,7 +59,8 @@ pub(crate) enum ExchangeResult {
 
 impl Exchanges {
     pub(crate) fn new(streams: &Streams, is_history_enabled: bool) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
+        let protocol =
+            Protocol::new(streams, HISTORY_PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
         Exchanges { protocol, schedule: Schedule::default(), is_history_enabled, rates: SyncRates::default() }
     }
 

@@ -40,6 +40,7 @@ use super::{
 };
 use crate::{
     base::{
+        derivation::UnusableKey,
         flat::FlatMap,
         model::{
             Role, Room, Secret, Timestamp,
@@ -172,6 +173,12 @@ pub enum Denied {
     NotInvited,
     #[error(transparent)]
     Key(#[from] FrameError),
+}
+
+impl From<UnusableKey> for Denied {
+    fn from(error: UnusableKey) -> Self {
+        Denied::Key(error.into())
+    }
 }
 
 /// A change that an owner makes to a room.
@@ -633,7 +640,7 @@ fn just_after(time: Timestamp) -> Timestamp {
 
 /// Whether a secret belongs to a public key.
 fn is_secret_of(secret: &keys::KeyBytes, expected: &[u8]) -> bool {
-    signer(*secret).and_then(|key| public(&key)).is_ok_and(|key| key == expected)
+    signer(*secret).is_ok_and(|key| public(&key).is_ok_and(|key| key == expected))
 }
 
 /// Converts a timestamp to seconds since 1970.

@@ -21,6 +21,7 @@ use prost::Message as _;
 use crate::{
     base::{
         base64,
+        derivation::UnusableKey,
         model::{Room, Timestamp},
     },
     engine::rooms::{envelope::OpenError, limits, weak_key},
@@ -99,6 +100,12 @@ pub enum FrameError {
     Unknown,
     #[error("this node keeps the room, and cannot read it")]
     Keeper,
+}
+
+impl From<UnusableKey> for FrameError {
+    fn from(_: UnusableKey) -> Self {
+        FrameError::Key
+    }
 }
 
 impl From<SigningError> for FrameError {

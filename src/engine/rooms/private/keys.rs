@@ -1,15 +1,14 @@
-//! Cryptographic building blocks of private rooms: key derivation with HKDF-SHA256, ChaCha20-Poly1305 with
-//! single-use keys, and the key pairs of members, invitations and recovery codes. Each of these has an
-//! Ed25519 key with which it signs, and an X25519 key to which others seal.
+//! Cryptographic building blocks of private rooms: ChaCha20-Poly1305 with single-use keys, and the key pairs
+//! of members, invitations and recovery codes. Each of these has an Ed25519 key with which it signs, and an
+//! X25519 key to which others seal.
 
-use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use sha2::Sha256;
+use ring::aead::{Aad, LessSafeKey};
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
 use super::FrameError;
+pub(crate) use crate::base::derivation::{Derivation, KeyBytes, cipher, nonce, signer};
 use crate::base::{
     identity::public_ed25519,
     model::{
@@ -18,63 +17,9 @@ use crate::base::{
     },
 };
 
-/// Bytes of a secret key.
-const KEY_BYTES: usize = 32;
-
-/// A secret from which other keys are derived, or an Ed25519 or X25519 secret key.
-pub(crate) type KeyBytes = [u8; KEY_BYTES];
-
-/// Derives keys from a secret.
-pub(crate) struct Derivation(Hkdf<Sha256>);
-
-impl Derivation {
-    /// `purpose` separates domains: the same secret gives unrelated keys for different purposes.
-    pub(crate) fn new(purpose: &[u8], secret: &[u8]) -> Self {
-        Derivation(Hkdf::new(Some(purpose), secret))
-    }
-
-    /// Derives a secret. `label` names its use. HKDF's `info` is `label` followed by `context`.
-    pub(crate) fn secret(&self, label: &[u8], context: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
-        self.bytes(&[label, context])
-    }
-
-    pub(super) fn bytes<const BYTES: usize>(
-        &self,
-        info: &[&[u8]],
-    ) -> Result<Zeroizing<[u8; BYTES]>, FrameError> {
-        let mut derived = Zeroizing::new([0; BYTES]);
-        self.0.expand_multi_info(info, &mut *derived).map_err(|_| FrameError::Key)?;
-        Ok(derived)
-    }
-
-    /// Derives a key that encrypts only one message, so its [`nonce`] can be constant.
-    pub(crate) fn cipher(&self, label: &[u8], context: &[u8]) -> Result<LessSafeKey, FrameError> {
-        cipher(&*self.secret(label, context)?)
-    }
-
-    /// Derives the Ed25519 key pair.
-    pub(super) fn signer(&self) -> Result<Keypair, FrameError> {
-        signer(*self.secret(b"sign", &[])?)
-    }
-}
-
-/// Returns the Ed25519 key pair of a secret.
-pub(crate) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
-    Keypair::ed25519_from_bytes(secret).map_err(|_| FrameError::Key)
-}
-
 /// Returns the 32 bytes of an Ed25519 public key.
 pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
     public_ed25519(key).ok_or(FrameError::Key)
-}
-
-pub(super) fn cipher(key: &KeyBytes) -> Result<LessSafeKey, FrameError> {
-    Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| FrameError::Key)?))
-}
-
-/// Returns the constant nonce for a key that is used only once.
-pub(crate) fn nonce() -> Nonce {
-    Nonce::assume_unique_for_key([0; 12])
 }
 
 /// Encrypts with a key that is used once.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::{
     base::{
-        files,
+        clocks::SteadyClock,
         model::{
             MessageId, Timestamp,
             batch::{Batch, Origin},
@@ -36,17 +36,6 @@ pub(crate) struct Clocks {
     /// The clock that gives messages their timestamps.
     hybrid: PersistentClock,
     steady: SteadyClock,
-}
-
-/// Counts how long a node has run, including the time for which its machine has slept.
-struct SteadyClock {
-    started: Instant,
-    /// The steady time at `started`.
-    steady_at_start: Steady,
-    /// The machine's uptime at `started`.
-    uptime_at_start: Option<Steady>,
-    /// The time for which the machine has slept since `started`.
-    slept_ms: Steady,
 }
 
 impl Clocks {
@@ -175,31 +164,4 @@ impl Clocks {
         Timestamp::from_ms(shown_ms).is_plausible()
             && (self.steady_at(shown_ms) - at).abs() < millis(CLOCKS_AGREE)
     }
-}
-
-impl SteadyClock {
-    fn new(steady_at_start: Steady, started: Instant) -> Self {
-        SteadyClock { started, steady_at_start, uptime_at_start: uptime(), slept_ms: 0 }
-    }
-
-    fn at(&self, now: Instant) -> Steady {
-        self.steady_at_start + self.slept_ms + millis(now.saturating_duration_since(self.started))
-    }
-
-    /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does
-    /// not.
-    fn on_wake(&mut self, now: Instant) {
-        if let Some((uptime_at_start, uptime_now)) = self.uptime_at_start.zip(uptime()) {
-            // Both uptimes are whole seconds, so one second is taken off for the rounding.
-            let elapsed_ms = uptime_now - uptime_at_start - 1000;
-            let counted_ms = self.at(now) - self.steady_at_start;
-            self.slept_ms += (elapsed_ms - counted_ms).max(0);
-        }
-    }
-}
-
-/// Returns the machine's uptime in milliseconds, rounded down to whole seconds.
-fn uptime() -> Option<Steady> {
-    let seconds: u64 = files::system_text("/proc/uptime").split_once('.')?.0.parse().ok()?;
-    Some(millis(Duration::from_secs(seconds)))
 }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::limits;
 use crate::{
     base::{
         faults::FaultList,
@@ -32,9 +31,20 @@ use crate::{
     },
     net::{
         connections::address_book::{Book, Source},
+        limits::ADDRESS_BYTES,
         scope,
     },
 };
+
+/// Maximum size of the file of contacts and permissions.
+pub(crate) const CONTACTS_FILE_BYTES: u64 = 256 * 1024;
+
+// The largest possible file must fit. As text, an address takes less than three times its binary size. Each
+// contact, former name of a contact, and permission takes a line of less than 300 bytes.
+const _: () = assert!(
+    CONTACTS * CONTACT_ADDRESSES * 3 * ADDRESS_BYTES + (2 * CONTACTS + GRANTS) * 300
+        < CONTACTS_FILE_BYTES as usize
+);
 
 /// Minimum interval between two writes of the file that only store new addresses. A contact must not be able
 /// to wear out the flash.
@@ -66,7 +76,7 @@ impl Paired {
     /// Loads the file from the state directory, if there is one.
     pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = if features::PAIRING.is_built { kept.map(Kept::contacts) } else { None };
-        let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
+        let (file, bytes) = StateFile::open(path.as_deref(), CONTACTS_FILE_BYTES, faults);
         let list = if features::PAIRING.is_built { Self::read(&file, bytes) } else { ContactList::default() };
         Paired {
             list,

@@ -1,13 +1,14 @@
 //! Detects whether NTP has set the system clock, and nobody else has set it since. The evidence is the
-//! modification time of a marker file. [`PersistentClock`](super::PersistentClock) trusts such a clock.
+//! modification time of a marker file.
 
 use std::time::{Duration, Instant};
 
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use super::CLOCK_STEP;
+use crate::base::model::Timestamp;
 
 /// Marker files that are touched when NTP has set the clock, and are gone after a reboot. One belongs to
 /// systemd-timesyncd(8), and the other to warren's hotplug script on OpenWrt.
-pub(super) const MARKER_FILES: [&str; 2] =
+pub(crate) const MARKER_FILES: [&str; 2] =
     ["/run/systemd/timesync/synchronized", "/var/run/warren-service/clock-set"];
 
 /// How long a marker file confirms the system clock after NTP has touched the file. systemd-timesyncd polls
@@ -19,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state of the checks for marker files.
 #[derive(Default)]
-pub(super) struct Ntp {
+pub(crate) struct Ntp {
     /// The system clock and the monotonic clock when a marker file last confirmed the system clock.
     confirmed_at: Option<(Timestamp, Instant)>,
     /// When the marker files were last checked.
@@ -29,7 +30,7 @@ pub(super) struct Ntp {
 impl Ntp {
     /// Checks the marker files, if a check is due. A file counts only if the system clock, `wall`, is shortly
     /// after the file's modification time.
-    pub(super) fn poll(&mut self, markers: &[&str], wall: Timestamp, now: Instant) {
+    pub(crate) fn poll(&mut self, markers: &[&str], wall: Timestamp, now: Instant) {
         if self.last_poll.is_some_and(|last| now < last + POLL_INTERVAL) || self.confirms(wall, now) {
             return;
         }
@@ -40,7 +41,7 @@ impl Ntp {
             let modified_at = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
             // A clock that was confirmed before gets here only if it has jumped since. A file from before the
             // jump proves nothing, so the file then has to be very recent.
-            let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { MARKER_AGE };
+            let age = if self.confirmed_at.is_some() { CLOCK_STEP } else { MARKER_AGE };
             if (modified_at..=modified_at.ahead(age)).contains(&wall) {
                 self.confirmed_at = Some((wall, now));
             }
@@ -48,8 +49,8 @@ impl Ntp {
     }
 
     /// Whether a marker file has confirmed the system clock, and the clock has not jumped since.
-    pub(super) fn confirms(&self, wall: Timestamp, now: Instant) -> bool {
-        self.confirmed_at.is_some_and(|(then, at)| wall.is_near(then.ahead(now - at), limits::CLOCK_STEP))
+    pub(crate) fn confirms(&self, wall: Timestamp, now: Instant) -> bool {
+        self.confirmed_at.is_some_and(|(then, at)| wall.is_near(then.ahead(now - at), CLOCK_STEP))
     }
 }
 
