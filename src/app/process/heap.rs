@@ -15,7 +15,7 @@ use self::{reusing::Reusing, wiping::Wiping};
 
 /// Whether freed buffers are cached. glibc caches them by itself. The cache speeds up bulk traffic, such as
 /// that of forwarded connections (tunnels). In a build without tunnels, a small binary matters more.
-const REUSES: bool = cfg!(target_env = "musl") && crate::base::features::HAS_TUNNELS;
+const REUSES: bool = cfg!(all(target_env = "musl", any(feature = "control", feature = "access")));
 
 /// The allocator without the counting. With the feature `metrics`, `counting` wraps it.
 #[cfg_attr(not(feature = "metrics"), global_allocator)]
