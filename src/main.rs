@@ -7,7 +7,7 @@ mod app {
 
 use std::process::ExitCode;
 
-use warren::entry::{self, EDITOR, EXEC, PRIVATE};
+use warren::entry::{self, EDITOR, EXEC, PAIRING, PRIVATE};
 
 use crate::app::process::{children, crash, heap, hidden_arguments, os_text, paging, sockets, time_zone};
 
@@ -30,8 +30,8 @@ fn main() -> ExitCode {
     // Let the library measure the memory that the kernel holds for this process's sockets.
     entry::set_socket_meter(sockets::bytes);
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
-    // Hide the secrets of private rooms in the arguments from other users. This may restart the process.
-    let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
+    // Hide the invitations and pairing codes in the arguments from other users. This may restart the process.
+    let args = if PRIVATE.is_built || PAIRING.is_built { hidden_arguments::hide(args) } else { args };
     // The three functions need unsafe code, which the library forbids. They return freed memory to the
     // system, replace this process by ssh, and start a child.
     let code = entry::main(&args, heap::TRIM, children::ssh, children::spawn);

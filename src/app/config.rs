@@ -12,6 +12,7 @@ pub(super) mod names;
 pub(crate) mod relay;
 pub(crate) mod reload;
 pub(crate) mod subcommands;
+mod without_rooms;
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -76,6 +77,16 @@ impl Config {
         let (file, mut all) = file::ConfigFile::read(&given)?;
         let config_file_room_count = all.room.len();
         all.merge(&given);
+        if let Some(fault) = without_rooms::leave_out(&mut all) {
+            if given.check {
+                print_error(&fault);
+            }
+            all.skipped.push(fault);
+        }
+        // OpenWrt's init script asks in this way which options a build has.
+        if given.check {
+            given.check_built()?;
+        }
         // `all` is stored for reloads as it is now. In `options`, the room file and the names are resolved.
         let mut options = all.clone();
         let room_file_rooms =
@@ -92,7 +103,8 @@ impl Config {
             given_room_count += room_file_rooms.len();
         }
         options.room.extend(room_file_rooms);
-        if is_default_file && (given_room_count > 0 || given.room_file.is_some()) {
+        if features::ROOMS.is_built && is_default_file && (given_room_count > 0 || given.room_file.is_some())
+        {
             put_given_rooms_first(&mut options, &given, config_file_room_count, given_room_count);
         }
         warn_of_truncated_invitations(&options.room);
@@ -189,7 +201,9 @@ fn warn_of_thousands(options: &NodeOptions) {
 
 /// Validates the merged options for `warren run` or `warren relay`.
 fn check(options: NodeOptions) -> Result<Config, ConfigError> {
-    options.check_built()?;
+    if features::ROOMS.is_built {
+        options.check_built()?;
+    }
     if options.no_public_rooms && (options.plain || options.mqtt_public) {
         return Err(ConfigError::Conflict(
             "no-public-rooms",

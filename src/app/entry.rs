@@ -16,7 +16,7 @@ pub use crate::{
         local_time::set_offset,
     },
     base::{
-        features::{EDITOR, EXEC, PRIVATE},
+        features::{EDITOR, EXEC, PAIRING, PRIVATE},
         model::Invitation,
     },
 };
@@ -106,13 +106,13 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
     (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
     (cli::Up::GRAMMAR, |given, process| {
-        clients::client(features::PAIRING, || ctl::up(cli::Up::new(&given.own), process.spawn))
+        clients::client(PAIRING, || ctl::up(cli::Up::new(&given.own), process.spawn))
     }),
     (cli::Down::GRAMMAR, |given, process| {
-        clients::client(features::PAIRING, || ctl::down(cli::Down::new(&given.own), process.spawn))
+        clients::client(PAIRING, || ctl::down(cli::Down::new(&given.own), process.spawn))
     }),
     (cli::Restart::GRAMMAR, |given, process| {
-        clients::client(features::PAIRING, || ctl::restart(cli::Restart::new(&given.own), process.spawn))
+        clients::client(PAIRING, || ctl::restart(cli::Restart::new(&given.own), process.spawn))
     }),
     (cli::Logs::GRAMMAR, |given, process| {
         clients::logs(cli::Logs::new(&given.own), process.spawn, process.ssh)
@@ -123,7 +123,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Page::GRAMMAR, |given, _| clients::page(Page::new(&given.own))),
     (cli::Pair::GRAMMAR, |given, process| {
         // In a build without the feature, the parser has rejected the command already.
-        if features::PAIRING.is_built {
+        if PAIRING.is_built {
             process.allow_runner();
             program::pairing::pair(cli::Pair::new(&given.own), process.trim)
         } else {

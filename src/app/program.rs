@@ -148,7 +148,7 @@ impl From<NoKey> for Fault {
 /// system.
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
-    if io::stdin().is_terminal() {
+    if features::ROOMS.is_built && io::stdin().is_terminal() {
         for invitation in args.room.iter().flat_map(|room| room.parse::<Invitation>()) {
             invitation.check_pasted().map_err(ConfigError::from)?;
         }
@@ -404,7 +404,8 @@ fn run_node(
             timeout(GOODBYE, finished).await;
         }
     }));
-    result.and_then(|_| check_all_sent(&config.publish, &pipe, &stop_handle))
+    result?;
+    if features::ROOMS.is_built { check_all_sent(&config.publish, &pipe, &stop_handle) } else { Ok(()) }
 }
 
 /// Whether a terminal hides addresses and connections. That does not suit a relay, whose operator wants its

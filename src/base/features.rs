@@ -51,9 +51,9 @@ features! {
     pub(crate) MDNS: "mdns", "mDNS";
     pub(crate) METRICS: "metrics", "metrics";
     pub(crate) MQTT: "mqtt", "MQTT";
-    pub(crate) PAIRING: "pairing", "pairing and contacts", or HAS_ACCESS;
+    pub PAIRING: "pairing", "pairing and contacts", or HAS_ACCESS;
     pub(crate) PORTMAP: "portmap", "port mapping";
-    pub PRIVATE: "private", "private rooms", or HAS_ACCESS && ROOMS.is_built;
+    pub PRIVATE: "private", "private rooms, which the builds 'router' and 'full' have", or HAS_ACCESS && ROOMS.is_built;
     pub(crate) QUIC: "quic", "QUIC";
     pub(crate) RELAY_SERVER: "relay-server", "the relay";
     pub(crate) STUN: "stun", "STUN";
@@ -73,7 +73,8 @@ pub(crate) const MODERATION: Feature = Feature {
     ..TERMINAL
 };
 pub(crate) const QR: Feature = Feature { noun: "QR codes", ..TERMINAL };
-pub(crate) const REQUESTS: Feature = Feature { noun: "requests to peers", ..ROOM_CONTROL };
+pub(crate) const REQUESTS: Feature =
+    Feature { noun: "requests to peers, which the builds 'router' and 'full' have", ..ROOM_CONTROL };
 pub(crate) const ROOM_CONTROL: Feature = if ROOMS.is_built { CONTROL } else { ROOMS };
 pub(crate) const WEBSOCKET: Feature = Feature { noun: "WebSocket", ..WEB };
 pub(crate) const WEBTRANSPORT: Feature = Feature {

@@ -10,11 +10,14 @@ use super::{
     spec::{Mode, Needs},
     table::{NodeOptions, PARSER, TABLE},
 };
-use crate::engine::settings::error::NotBuilt;
+use crate::{base::features, engine::settings::error::NotBuilt};
 
 /// Returns the grammar of `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
     let (name, about) = match mode {
+        Mode::Run if !features::ROOMS.is_built => {
+            ("run", "Run a node, through which permitted peers reach ports.")
+        }
         Mode::Run => ("run", "Join rooms and chat. Type a line to send it, or /help for the commands."),
         Mode::Relay => (
             "relay",
@@ -68,6 +71,21 @@ impl NodeOptions {
             }
         }
         Ok(())
+    }
+
+    /// Removes the options whose feature this build lacks, and returns the names of those that ask for something.
+    pub(crate) fn remove_unbuilt(&mut self) -> Vec<String> {
+        let given = std::mem::replace(self, Self::new(self.mode));
+        let mut names = Vec::new();
+        for ((spec, field), given) in TABLE.iter().zip(self.fields_mut()).zip(given.fields()) {
+            let values = given.values();
+            if spec.missing_feature.is_none() {
+                field.merge(values);
+            } else if !spec.field.starts_with("no_") && values.iter().any(|value| value != "off") {
+                names.push(spec.name());
+            }
+        }
+        names
     }
 }
 

@@ -17,7 +17,7 @@ options! {
 
     /// room to join, or an invitation; may be repeated, typed lines go to the first (default: the remembered rooms, or
     /// lobby; none for a relay or with --mqtt)
-    room: Vec<String> = value("name").short('c').reloads().everyday();
+    room: Vec<String> = value("name").short('c').reloads().everyday().needs(features::ROOMS);
 
     /// nickname (default: the remembered one, or the end of the peer ID)
     nick: Option<String> = value("name").reloads().everyday();
@@ -32,7 +32,7 @@ options! {
     web_host: Vec<String> = value("name").needs(features::WEB);
 
     /// let that page pair and grant permissions from other machines, too (default: only from loopback)
-    web_grants: bool = switch().needs(features::PAIRING);
+    web_grants: bool = switch().needs(features::PAIRING).needs(features::ROOMS);
 
     /// run as a service, until a signal stops the node; standard input is not read
     no_stdin: bool = switch().everyday();
@@ -84,19 +84,19 @@ options! {
     ["Rooms and messages"]
 
     /// join private rooms only: the lobby is not joined, and any other name is an error
-    no_public_rooms: bool = switch();
+    no_public_rooms: bool = switch().needs(features::ROOMS);
 
     /// file with rooms and invitations, one a line; it keeps the keys of private rooms out of a configuration that
     /// others can read
-    room_file: Option<String> = value("path").reloads();
+    room_file: Option<String> = value("path").reloads().needs(features::ROOMS);
 
     /// how long to keep messages, as 72h, 90d or forever; retained ones stay; members that were away fetch them; even off keeps them
     /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before; a node
     /// that remembers keeps the chat of private rooms for ever)
-    keep: Option<String> = value("time").everyday();
+    keep: Option<String> = value("time").everyday().needs(features::ROOMS);
 
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
-    keep_bytes: Option<String> = value("size");
+    keep_bytes: Option<String> = value("size").needs(features::ROOMS);
 
     /// store the history of rooms in this directory (default: the state directory if the node remembers or is an MQTT broker, and otherwise only memory)
     history: Option<String> = value("dir").needs(features::HISTORY).everyday();
@@ -109,7 +109,7 @@ options! {
     sync: Option<String> = value("when").one_of("always lazy").needs(features::HISTORY);
 
     /// room in which texts that are ready together share a signature, as data does; may be repeated
-    batch_texts: Vec<String> = value("name").only(Mode::Run);
+    batch_texts: Vec<String> = value("name").only(Mode::Run).needs(features::ROOMS);
 
     /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
     mailbox: Option<String> = value("multiaddr").only(Mode::Run).needs(CommonSettings::MAILBOX);
@@ -118,14 +118,14 @@ options! {
     mailbox_for: Vec<String> = value("peer").needs(features::MAIL);
 
     /// do not send or show typing marks
-    no_typing: bool = switch().only(Mode::Run);
+    no_typing: bool = switch().only(Mode::Run).needs(features::ROOMS);
 
     /// members of a room with which this node exchanges its messages, from 2 to 9: fewer spare a narrow uplink, more
     /// bear more failures at once (default: 5)
-    mesh_degree: Option<String> = value("n");
+    mesh_degree: Option<String> = value("n").needs(features::ROOMS);
 
     /// send bare text in StrictSign gossipsub messages, to chat with other libp2p programs
-    plain: bool = switch().only(Mode::Run);
+    plain: bool = switch().only(Mode::Run).needs(features::ROOMS);
 
     ["What peers may do"]
 
@@ -139,7 +139,7 @@ options! {
 
     /// messages or MQTT batches a second accepted per author on average; more are not shown, remembered or forwarded
     /// (default: no limit)
-    author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
+    author_rate: Option<String> = value("n").reloads().needs(features::MODERATION).needs(features::ROOMS);
 
     /// notice within this time, as 5s, that another member with the same value has failed; it costs idle traffic
     offline_after: Option<String> = value("time").needs(features::PULSE);
@@ -191,13 +191,13 @@ options! {
 
     /// hide messages from before the start, and missed ones older than two minutes; for bots, on standard output and in the
     /// control socket's events
-    live: bool = switch();
+    live: bool = switch().needs(features::ROOMS);
 
     /// obey slash commands and invitations in piped input, as at a terminal (default: each line is a message)
-    piped_commands: bool = switch().only(Mode::Run);
+    piped_commands: bool = switch().only(Mode::Run).needs(features::ROOMS);
 
     /// text to send once to the first room, as soon as another member is there; may be repeated
-    publish: Vec<String> = value("text").only(Mode::Run);
+    publish: Vec<String> = value("text").only(Mode::Run).needs(features::ROOMS);
 
     /// path of the Unix socket for `warren ctl` and other programs that control this node, or off (default:
     /// $RUNTIME_DIRECTORY/control under systemd, $XDG_RUNTIME_DIR/warren/control, or control in the state directory)
@@ -229,10 +229,10 @@ options! {
     mqtt_acl: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
 
     /// PEM file with a certificate on P-256 and its issuers: MQTT is then served over TLS 1.3 only
-    mqtt_cert: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+    mqtt_cert: Option<String> = value("file").only(Mode::Run).needs(features::QUIC).needs(features::ROOMS);
 
     /// PEM file with the key of that certificate
-    mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
+    mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC).needs(features::ROOMS);
 
     /// give persistent MQTT sessions the messages of a gap if they arrive later, out of order
     mqtt_late: bool = switch().only(Mode::Run).needs(features::MQTT);

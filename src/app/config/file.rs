@@ -162,6 +162,7 @@ fn option_lines(text: &str) -> impl Iterator<Item = (usize, Line<'_>)> {
 
 /// Validates the options of a single line, and ignores the errors that other lines may resolve.
 fn check_single_line(mut options: NodeOptions) -> Result<(), String> {
+    super::without_rooms::leave_out(&mut options);
     if features::WEB.is_built {
         // `web-host` needs `web`, which may be in another line or on the command line, so `true` pretends
         // that `web` is given. The check of all options reports if it is missing.

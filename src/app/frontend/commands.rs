@@ -94,6 +94,9 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
 
 /// Parses the slash command in the field `slash`.
 fn parse_slash_command(fields: &Fields) -> Result<UserCommand, BadLine> {
+    if !features::ROOMS.is_built {
+        return Err(not_built(features::ROOMS.noun));
+    }
     let line = fields.text("slash")?;
     let mut parsed = chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?)?;
     // `via_outbox` makes the node's outbox keep a message until another member has it.
@@ -162,10 +165,7 @@ impl Row {
 
     /// Fails if this build lacks the feature that the command needs.
     pub(super) fn check_built(&self) -> Result<(), BadLine> {
-        match self.missing_feature {
-            Some(noun) => Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())),
-            None => Ok(()),
-        }
+        self.missing_feature.map_or(Ok(()), |noun| Err(not_built(noun)))
     }
 
     /// Returns the values that a command line has for the argument `name`.
@@ -187,6 +187,10 @@ impl Row {
         }
         Ok(command_json)
     }
+}
+
+fn not_built(noun: &'static str) -> BadLine {
+    BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())
 }
 
 /// Adds the value of an argument to a JSON command.

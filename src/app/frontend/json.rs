@@ -42,8 +42,8 @@ use crate::{
         model::{Content, Invitation, Message, Nick, Room, cursor::Cursor},
     },
     engine::api::{
-        Answer, Event, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI, devices::DeviceRole,
-        route::describe_throttling,
+        Answer, Event, PairOutcome, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI,
+        devices::DeviceRole, route::describe_throttling,
     },
     net::nat::{
         report::{NatInfo, NatSummary, RouterReport, Support},
@@ -95,6 +95,17 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::PeerDisconnected { peer, cause } => {
             Object::event("peer_disconnected").show("peerId", peer).text("cause", cause).line()
         }
+        Event::Pairing(outcome) if features::PAIRING.is_built => pairing(outcome),
+        Event::Pairing(_) => String::new(),
+        Event::Nat(_) if !features::STUN.is_built => String::new(),
+        Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
+        Event::Reachability { verdict, addrs } => Object::event("reachability")
+            .text("verdict", verdict.word())
+            .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
+            .line(),
+        Event::Problem(text) => error(None, None, "trouble", text),
+        Event::Stopped => Object::event("stopped").line(),
+        _ if !features::ROOMS.is_built => String::new(),
         Event::RoomFounded(room) => Object::event("room_founded").show("room", room).line(),
         Event::RetainedEnd(room) => Object::event("retained_end").show("room", room).line(),
         Event::RoomOpened(room) => Object::event("room_opened").show("room", room).line(),
@@ -110,12 +121,6 @@ pub(crate) fn event_line(event: &Event) -> String {
             let event = Object::event(if *is_progress { "file_progress" } else { "file" });
             transfers::transfer(event, transfer, Some(pace))
         }
-        Event::Nat(_) if !features::STUN.is_built => String::new(),
-        Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
-        Event::Reachability { verdict, addrs } => Object::event("reachability")
-            .text("verdict", verdict.word())
-            .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
-            .line(),
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
             encode_messages(event, false)
         }
@@ -138,22 +143,20 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
         Event::Mail(_) | Event::Envelope(_) | Event::Withdrawn(_) | Event::Broker(..) => String::new(),
-        Event::Pairing(_) if !features::PAIRING.is_built => String::new(),
-        Event::Pairing(outcome) => {
-            let contact = outcome.contact.as_ref();
-            Object::event(if contact.is_some() { "paired" } else { "pairing_failed" })
-                .number("pairing", outcome.number)
-                .maybe("peerId", contact.map(|(peer, _)| peer))
-                .maybe("name", contact.map(|(_, name)| name))
-                .maybe("room", outcome.room.as_ref())
-                .flag_if("incomplete", contact.is_some() && outcome.is_incomplete)
-                .text("message", &outcome.message)
-                .line()
-        }
         Event::Outbox(line) => outbox::line(Object::event("line_state"), line).line(),
-        Event::Problem(text) => error(None, None, "trouble", text),
-        Event::Stopped => Object::event("stopped").line(),
     }
+}
+
+fn pairing(outcome: &PairOutcome) -> String {
+    let contact = outcome.contact.as_ref();
+    Object::event(if contact.is_some() { "paired" } else { "pairing_failed" })
+        .number("pairing", outcome.number)
+        .maybe("peerId", contact.map(|(peer, _)| peer))
+        .maybe("name", contact.map(|(_, name)| name))
+        .maybe("room", outcome.room.as_ref())
+        .flag_if("incomplete", contact.is_some() && outcome.is_incomplete)
+        .text("message", &outcome.message)
+        .line()
 }
 
 /// Encodes the number of dropped events as one line.
@@ -177,38 +180,10 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     match answer {
         Answer::Done | Answer::LargePayload(_) | Answer::Found(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
-        Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
-        Answer::Qr(_) if !features::QR.is_built => ok,
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
-        Answer::Muted(_) if !features::MODERATION.is_built => ok,
-        Answer::Roster(_) | Answer::Devices(_) if !features::PRIVATE.is_built => ok,
-        Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
-        Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
-        Answer::SentMessages { room, ids, refusal, is_brief } => {
-            let head = refusal.as_deref().map_or(ok, refused);
-            lines::add_sent_ids(head.show("room", room), ids, *is_brief)
-        }
-        Answer::Visiting { queue, no_leaf, hub_refusal } => {
-            devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()).maybe("warning", hub_refusal.as_ref())
-        }
+        Answer::Devices(_) if !features::PRIVATE.is_built && !features::PAIRING.is_built => ok,
         Answer::Devices(all) => devices::list(ok, all),
-        Answer::Left(0) | Answer::Forgotten(0) => ok,
-        Answer::Left(kept) => ok.number("kept", kept),
-        Answer::Forgotten(dropped) => ok.number("dropped", dropped),
-        Answer::OutboxMessage(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
-        Answer::Saved(path) => ok.text("path", path),
-        Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
-        Answer::Qr(rows) => words(ok, "rows", rows),
         Answer::Peers { peers, traffic: bytes } => self::peers(ok, peers, bytes),
-        Answer::Rooms { rooms, roles, links } => self::rooms(ok, rooms, roles, links),
-        Answer::History(room, messages) => history(ok.show("room", room), messages),
-        Answer::Search(_) if !features::HISTORY.is_built => ok,
-        Answer::Search(search) => large::hits(ok, search),
-        Answer::Following(room, cursor, filter) => {
-            following(ok.show("room", room).maybe("filter", filter.as_ref()), cursor)
-        }
-        Answer::Transfers(..) if !features::TRANSFERS.is_built => ok,
-        Answer::Transfers(all, paces) => transfers::list(ok, all, paces),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
         Answer::Status { .. } => status::answer(ok, answer),
@@ -216,24 +191,14 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
         Answer::Pong(_) if !features::CONTROL.is_built => ok,
         Answer::Pong(pong) => route::pong(ok, pong),
-        Answer::Direct(..) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
-        Answer::Direct(message, copies) => mail::sent(ok, message, copies),
-        Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Holders(holders) => contacts::list(ok, holders),
-        Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation { invitation, is_local, room_existed, issue } => {
-            let ok = roster::issue(ok, issue.as_ref());
-            self::invitation(ok.flag_if("existing", *room_existed), invitation, *is_local)
-        }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok
             .text("state", if *choice == Some(true) { "on" } else { "off" })
             .flag_if("unasked", choice.is_none())
             .flag_if("wanted", *is_wanted)
             .flag_if("localOnly", *is_local),
-        Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
-        Answer::Roster(answer) => roster::answer(ok, answer),
         Answer::Removal(removal) => match removal.get() {
             Some(removal) => roster::removal(removal.failure.as_ref().map_or(ok, refused), removal),
             None => ok,
@@ -243,6 +208,46 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
             ok.number("wait", wait.as_secs()).flag_if("founded", founded.is_some())
         }
         Answer::Reloaded(changes) => words(words(ok, "changed", &changes.live), "restart", &changes.restart),
+        _ if !features::ROOMS.is_built => ok,
+        Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
+        Answer::Qr(_) if !features::QR.is_built => ok,
+        Answer::Muted(_) if !features::MODERATION.is_built => ok,
+        Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
+        Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
+        Answer::SentMessages { room, ids, refusal, is_brief } => {
+            let head = refusal.as_deref().map_or(ok, refused);
+            lines::add_sent_ids(head.show("room", room), ids, *is_brief)
+        }
+        Answer::Visiting { queue, no_leaf, hub_refusal } => {
+            devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()).maybe("warning", hub_refusal.as_ref())
+        }
+        Answer::Left(0) | Answer::Forgotten(0) => ok,
+        Answer::Left(kept) => ok.number("kept", kept),
+        Answer::Forgotten(dropped) => ok.number("dropped", dropped),
+        Answer::OutboxMessage(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
+        Answer::Saved(path) => ok.text("path", path),
+        Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
+        Answer::Qr(rows) => words(ok, "rows", rows),
+        Answer::Rooms { rooms, roles, links } => self::rooms(ok, rooms, roles, links),
+        Answer::History(room, messages) => history(ok.show("room", room), messages),
+        Answer::Search(_) if !features::HISTORY.is_built => ok,
+        Answer::Search(search) => large::hits(ok, search),
+        Answer::Following(room, cursor, filter) => {
+            following(ok.show("room", room).maybe("filter", filter.as_ref()), cursor)
+        }
+        Answer::Transfers(..) if !features::TRANSFERS.is_built => ok,
+        Answer::Transfers(all, paces) => transfers::list(ok, all, paces),
+        Answer::Direct(..) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
+        Answer::Direct(message, copies) => mail::sent(ok, message, copies),
+        Answer::Inbox(messages) => mail::inbox(ok, messages),
+        Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
+        Answer::Invitation { invitation, is_local, room_existed, issue } => {
+            let ok = roster::issue(ok, issue.as_ref());
+            self::invitation(ok.flag_if("existing", *room_existed), invitation, *is_local)
+        }
+        Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
+        Answer::Roster(_) if !features::PRIVATE.is_built => ok,
+        Answer::Roster(answer) => roster::answer(ok, answer),
     }
 }
 

@@ -392,9 +392,11 @@ impl QueuedAnswers<'_> {
                 let line =
                     privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
                 match (typed, result) {
-                    (Some(answer_context), Ok(answer)) => json::Object::continued(line)
-                        .text("shown", &answer_context.in_chat(answer, self.handle, false))
-                        .line(),
+                    (Some(answer_context), Ok(answer)) if features::ROOMS.is_built => {
+                        json::Object::continued(line)
+                            .text("shown", &answer_context.in_chat(answer, self.handle, false))
+                            .line()
+                    }
                     _ => line,
                 }
             }

@@ -29,6 +29,7 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
 /// Adds the fields for `answer` to `line`, which is its JSON encoding.
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
     let answer = match answer {
+        _ if !features::ROOMS.is_built => return line,
         // The answer to a reply, an edit or a deletion wraps the answer for the message that was sent.
         Ok(Answer::Revised { answer, .. }) => Ok(&**answer),
         other => other.as_ref(),

@@ -27,6 +27,7 @@ use std::{
 };
 
 use async_channel::{Receiver, Sender};
+use futures::future::LocalBoxFuture;
 use smol::future;
 
 use self::{
@@ -177,16 +178,38 @@ pub(crate) async fn serve(
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
             let edit = interactive.run(input, typed, events, updates);
             let notice = report_no_members(style, screen.clone());
-            future::or(edit, future::or(read(style, Source::Editor(lines), screen, None), notice)).await
+            future::or(edit, future::or(reader(style, Source::Editor(lines), screen), notice)).await
         }
         Err(output) => {
             future::or(
                 write(style, events, updates, output),
-                read(style, Source::Stdin(input, pipe), screen, None),
+                reader(style, Source::Stdin(input, pipe), screen),
             )
             .await
         }
     }
+}
+
+/// Returns the input side of the node's own terminal. It is boxed so that a build without rooms does not link
+/// the chat.
+fn reader(
+    style: Style<'_>,
+    source: Source,
+    screen: Sender<ScreenUpdate>,
+) -> LocalBoxFuture<'_, io::Result<()>> {
+    if features::ROOMS.is_built {
+        return Box::pin(read(style, source, screen, None));
+    }
+    Box::pin(async move {
+        if let Source::Stdin(mut lines, _) = source {
+            while lines.next().await?.is_some() {
+                let refusal = format!("! {}", Refusal::NotBuilt(features::ROOMS.noun));
+                // The terminal may have closed.
+                let _ = screen.send(ScreenUpdate::Text(refusal)).await;
+            }
+        }
+        finish_input(style.node, None).await
+    })
 }
 
 fn wants_colour() -> bool {

@@ -80,7 +80,7 @@ pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
 
 /// Implements `warren invite`.
 pub(crate) fn invite(args: cli::Invite) -> Result<(), Fault> {
-    client(features::CONTROL, || ctl::print_invitation(args))
+    client(features::ROOM_CONTROL, || ctl::print_invitation(args))
 }
 
 /// Implements `warren page`.
@@ -93,7 +93,7 @@ pub(crate) fn page(args: cli::Page) -> Result<(), Fault> {
 
 /// Implements `warren pub`.
 pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
-    client(features::CONTROL, || {
+    client(features::ROOM_CONTROL, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
         ctl::send_to_room(args, &|wanted| own_node(wanted, &options))
     })
@@ -101,7 +101,7 @@ pub(crate) fn publish(args: cli::Publish) -> Result<(), Fault> {
 
 /// Implements `warren sub`.
 pub(crate) fn subscribe(args: cli::Subscribe) -> Result<(), Fault> {
-    client(features::CONTROL, || {
+    client(features::ROOM_CONTROL, || {
         let options = node_options(args.mainline, &args.mainline_node)?;
         ctl::print_room(args, &|wanted| own_node(wanted, &options))
     })

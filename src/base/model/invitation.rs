@@ -281,14 +281,24 @@ impl Invitation {
         }
         let room = url::without_slashes(room, !parameters.is_empty());
         let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;
-        let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
-            [b'a', b'=', ..] if parameter != NEEDS_OWNER => parameter.get(2..),
-            [b'm', b'=', ..] if features::MAINLINE.is_built => parameter.get(2..),
-            _ => None,
-        });
-        let addrs = addrs.take(limits::INVITATION_ADDRESSES).map(address).collect::<Result<_, _>>()?;
-        Ok(Invitation { room, addrs, secret })
+        Ok(Invitation { room, addrs: addresses(&parameters)?, secret })
     }
+
+    /// Reads only the addresses of an invitation, which needs no support for its kind of room.
+    pub(crate) fn addresses_in(line: &str) -> Option<Vec<Multiaddr>> {
+        let (_room, parameters) = split_secret(after_scheme(line)?).0.split_once('?')?;
+        addresses(parameters).ok()
+    }
+}
+
+/// Decodes the addresses among the parameters of an invitation.
+fn addresses(parameters: &str) -> Result<Vec<Multiaddr>, InvitationError> {
+    let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
+        [b'a', b'=', ..] if parameter != NEEDS_OWNER => parameter.get(2..),
+        [b'm', b'=', ..] if features::MAINLINE.is_built => parameter.get(2..),
+        _ => None,
+    });
+    addrs.take(limits::INVITATION_ADDRESSES).map(address).collect()
 }
 
 /// Decodes the value of an `a=` or `m=` parameter.

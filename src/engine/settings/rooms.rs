@@ -3,7 +3,10 @@
 use libp2p::{Multiaddr, PeerId};
 
 use super::{addresses::dialable, at_most, error::ConfigError};
-use crate::base::model::{Invitation, Room, Secret, limits};
+use crate::base::{
+    features,
+    model::{Invitation, Room, Secret, limits},
+};
 
 /// The rooms that an option names, and what their invitations contain.
 #[derive(Default)]
@@ -21,8 +24,14 @@ pub(crate) struct NamedRooms {
 }
 
 /// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
+/// A build without rooms only gets the addresses.
 pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<NamedRooms, ConfigError> {
     let mut named = NamedRooms::default();
+    if !features::ROOMS.is_built {
+        let addrs = values.iter().flat_map(|value| Invitation::addresses_in(value).unwrap_or_default());
+        named.invitation_addrs.extend(addrs.filter(|addr| dialable(addr).is_ok()));
+        return Ok(named);
+    }
     let names: Vec<&str> =
         if values.is_empty() { default.to_vec() } else { values.iter().map(String::as_str).collect() };
     for name in names {

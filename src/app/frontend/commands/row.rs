@@ -10,7 +10,7 @@ use crate::{
             json::{BadLine, Fields},
         },
     },
-    base::features::{CONTROL, Feature},
+    base::features::{CONTROL, Feature, ROOMS},
     engine::api::Command,
 };
 
@@ -113,7 +113,7 @@ impl Row {
 
     /// Adds the command to the terminal and the node's web page, as a slash command.
     pub(super) const fn chat(self, chat_names: &'static str, brief: &'static str) -> Self {
-        Row { chat_names, brief, ..self }
+        if ROOMS.is_built { Row { chat_names, brief, ..self } } else { self }
     }
 
     /// Sets the function that formats `{@lines}`, and resets the template to just these lines.
@@ -129,7 +129,7 @@ impl Row {
     /// Sets a separate template for chats.
     pub(super) const fn chat_answer_template(self, chat_answer_template: &'static str) -> Self {
         Row {
-            chat_answer_template: Some(chat_answer_template),
+            chat_answer_template: if ROOMS.is_built { Some(chat_answer_template) } else { None },
             answer_template: if CONTROL.is_built { self.answer_template } else { "" },
             ..self
         }
@@ -141,24 +141,33 @@ impl Row {
         if feature.is_built {
             return self;
         }
-        let Row { shell_name, about, group, chat_names, arguments, .. } = self;
+        let Row { name, is_variant, shell_name, about, group, chat_names, arguments, .. } = self;
         // `WhoAmI` is a placeholder. It is never built, because `missing_feature` is checked first.
-        let bare = command(self.name, |_| Ok(Command::WhoAmI));
-        Row { shell_name, about, group, chat_names, arguments, missing_feature: Some(feature.noun), ..bare }
+        let bare = command(name, |_| Ok(Command::WhoAmI));
+        let bare = Row { is_variant, shell_name, group, missing_feature: Some(feature.noun), ..bare };
+        if ROOMS.is_built { Row { about, chat_names, arguments, ..bare } } else { bare }
     }
 
     /// Removes the command from a build without the feature, by returning a row without any name. Unlike with
-    /// `needs`, the node then reports an unknown command.
+    /// `needs`, the node then reports an unknown command. A build without rooms keeps the name, since its user may
+    /// know the command from a larger build.
     pub(super) const fn only_with(self, feature: Feature) -> Self {
-        if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
+        if feature.is_built || !ROOMS.is_built {
+            self.needs(feature)
+        } else {
+            variant_of("", |_| Ok(Command::WhoAmI))
+        }
     }
 
     /// Returns the command's grammar, or `None` if shells lack the command.
     ///
     /// A row with a `missing_feature` keeps its grammar, so that [`Self::check_built`] reports the command as
-    /// refused instead of the parser reporting a usage error.
+    /// refused instead of the parser reporting a usage error. A build without rooms has no space for that.
     pub(super) fn grammar(&self) -> Option<Grammar> {
-        let grammar = cli::subcommand(self.shell_name).in_group(self.group).needs(CONTROL);
+        let mut grammar = cli::subcommand(self.shell_name).in_group(self.group).needs(CONTROL);
+        if !ROOMS.is_built {
+            grammar.missing_feature = grammar.missing_feature.or(self.missing_feature);
+        }
         let grammar = grammar.described(self.about, self.arguments, cli::COMMAND_OPTIONS);
         (!self.shell_name.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }

@@ -19,7 +19,7 @@ use crate::{
         },
     },
     base::{
-        features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
+        features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
         model::{Content, Role},
     },
     engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
@@ -45,7 +45,8 @@ pub(super) const SEND: Row = command("send", |f| {
     "Send a message to a room: the given words, or else each line of standard input that is not empty.",
 )
 .answer_template("sent to {@room}")
-.chat_answer_template("");
+.chat_answer_template("")
+.needs(ROOMS);
 
 /// Joins a room. An invitation that is pasted into a chat is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
@@ -56,7 +57,8 @@ pub(super) const JOIN: Row = command("join", |f| f.join())
     .chat_answer_template(
         "you are in the {@kind} room {room} now; what you type goes there|\
         you are in {room} now; what you type goes there",
-    );
+    )
+    .needs(ROOMS);
 
 /// The arguments of `history`.
 const HISTORY_ARGUMENTS: &[Spec] = &[
@@ -81,7 +83,8 @@ pub(super) const HISTORY: Row = variant_of("history", |f| {
 .takes(HISTORY_ARGUMENTS)
 .answer_lines(display::history)
 .chat("history", "list what was said [--count N]")
-.chat_answer_template("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
+.chat_answer_template("said before in {@room}:\n{@lines}|nothing was said in {@room} lately")
+.needs(ROOMS);
 
 /// Maximum number of messages that a chat lists. The node formats them at once, which takes about 2 kB each.
 const CHAT_HISTORY_MESSAGES: usize = 5000;
@@ -115,11 +118,13 @@ pub(super) static TABLE: &[Row] = &[
         .shell(Group::Rooms, "rooms", "List the rooms and their members.")
         .answer_template("{@lines}|in no room")
         .chat("rooms", "list rooms and members")
-        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one")
+        .needs(ROOMS),
     variant_of("rooms", |_| Ok(Command::Rooms))
         .answer_lines(display::current_room)
         .chat("names", "list who is in the current room")
-        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
+        .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one")
+        .needs(ROOMS),
     JOIN,
     command("leave", |f| {
         let room = f.parsed("room")?;
@@ -135,7 +140,8 @@ pub(super) static TABLE: &[Row] = &[
         .answer_lines(unshared_messages)
         .answer_template("left {room}, and {@lines}|left {room}")
         .chat("leave", "leave a room; --delete deletes its history")
-        .chat_answer_template("you left {room}, and {@lines}|you left {room}"),
+        .chat_answer_template("you left {room}, and {@lines}|you left {room}")
+        .needs(ROOMS),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
         let inviter = if MAINLINE.is_built { f.parsed_if_any("inviter")? } else { None };
@@ -145,11 +151,13 @@ pub(super) static TABLE: &[Row] = &[
         let mutes_messages = f.flag("noMessages")?;
         let is_public = f.flag("public")?;
         Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, is_public, subject })
-    }),
+    })
+    .needs(ROOMS),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
         .takes(&[TEXT])
-        .chat("me", "send an action"),
+        .chat("me", "send an action")
+        .needs(ROOMS),
     revising::REPLY,
     revising::EDIT,
     revising::DELETE,
@@ -206,11 +214,13 @@ pub(super) static TABLE: &[Row] = &[
             "listen",
             "Print received messages, one per line, until interrupted or the node ends. At a terminal with room and \
             author, otherwise the texts alone.",
-        ),
+        )
+        .needs(ROOMS),
     command("history", |f| history(f, limits::HISTORY_SHOWN_MOST))
         .takes(HISTORY_ARGUMENTS)
         .answer_lines(display::history)
-        .shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away."),
+        .shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away.")
+        .needs(ROOMS),
     HISTORY,
     super::search::SEARCH,
     super::search::EXPORT,
@@ -220,7 +230,8 @@ pub(super) static TABLE: &[Row] = &[
         let wants_retained = f.flag("last")?;
         let room = f.room()?;
         Ok(Command::Follow { room, start, wants_retained, joins_batches: f.flag("joined")?, filter: f.filter()? })
-    }),
+    })
+    .needs(ROOMS),
     // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
@@ -228,30 +239,35 @@ pub(super) static TABLE: &[Row] = &[
         mode.is_chained = f.flag("chained")?;
         mode.is_brief = f.flag("brief")?;
         Ok(mode.apply(Command::SendMessages { room: f.room()?, messages: f.lines()? }))
-    }),
-    command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))),
+    })
+    .needs(ROOMS),
+    command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))).needs(ROOMS),
     command("confirm", |f| {
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, messages: lines })
-    }),
+    })
+    .needs(ROOMS),
     command("invite", inviting::invite_in_role)
         .takes(const { if PRIVATE.is_built { &[roster::ROSTER_NAME_OPTION, inviting::ONCE_OPTION, inviting::VALID_FOR_OPTION, OPTIONAL_ROOM] } else { &[OPTIONAL_ROOM] } })
         .answer_lines(display::invitation)
         .chat("invite", const { if PRIVATE.is_built { "let others in; --as NAME, --once, --for TIME" } else { "print a line that lets others in" } })
-        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}")
+        .needs(ROOMS),
     variant_of("invite", |f| inviting::invite(f, Some(Role::Member)))
         .takes(const { if PRIVATE.is_built { &[roster::ROSTER_NAME_OPTION, inviting::ONCE_OPTION, inviting::VALID_FOR_OPTION, ROOM] } else { &[ROOM] } })
         .answer_lines(display::invitation)
         .chat("private", "make a private room, or invite to it")
-        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
+        .chat_answer_template("whoever types or pastes this line into warren joins {@room}:\n{@lines}")
+        .needs(ROOMS),
     command("pair", super::pairing::command).only_with(PAIRING),
     variant_of("pair", super::pairing::typed)
         .takes(&[operand("code", "").json_field("words").times(Times::Optional)])
         .answer_lines(super::pairing::lines)
         .chat("pair", "make a contact; --name, --allow, --room, --as")
-        .only_with(PAIRING),
-    command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? })),
-    inviting::REVOKE_IN_CHAT,
+        .only_with(PAIRING)
+        .needs(ROOMS),
+    command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? })).needs(ROOMS),
+    inviting::REVOKE_IN_CHAT.needs(ROOMS),
     inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
     super::devices::DEVICES.only_with(PRIVATE),
@@ -262,8 +278,14 @@ pub(super) static TABLE: &[Row] = &[
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
     command("remove", roster::remove)
-        .takes(const { if PRIVATE.is_built { &[roster::ONLY_ROOM, roster::FORCE, leaves::KEEP_INVITATION, YES, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
-        .answer_lines(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
+        .takes(const {
+            match (PRIVATE.is_built, ROOMS.is_built) {
+                (true, _) => &[roster::ONLY_ROOM, roster::FORCE, leaves::KEEP_INVITATION, YES, roster::MEMBER],
+                (false, true) => &[ROOM_OPTION, PEER],
+                (false, false) => &[YES, PEER],
+            }
+        })
+        .answer_lines(|view| if PRIVATE.is_built || PAIRING.is_built { roster::removal(view) } else { Vec::new() })
         .shell(Group::Rooms, "remove", "Shut a device or a person out of this node. It leaves the rooms that this node owns, which get new keys, and loses its contact, permissions and connections.")
         .answer_template(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
@@ -359,21 +381,25 @@ pub(super) static TABLE: &[Row] = &[
             "mute",
             "Do not show the messages of a peer any more, also after a restart; without a peer, list those that are muted.",
         )
-        .answer_template("muted {@peer}"),
+        .answer_template("muted {@peer}")
+        .needs(ROOMS),
     variant_of("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[PEER])
         .chat("mute", "hide what a peer says")
-        .chat_answer_template("{@label} is muted: you do not see what it says; /unmute ends that"),
+        .chat_answer_template("{@label} is muted: you do not see what it says; /unmute ends that")
+        .needs(ROOMS),
     command("unmute", |f| Ok(Command::Unmute(f.peer()?)))
         .takes(&[PEER])
         .answer_template("no longer muted: {@peer}")
         .chat("unmute", "show it again")
-        .chat_answer_template("{@label} is not muted any more; /history has what it said"),
+        .chat_answer_template("{@label} is not muted any more; /history has what it said")
+        .needs(ROOMS),
     command("muted", |_| Ok(Command::Muted))
         .answer_lines(display::muted)
         .answer_template("{@lines}|nobody is muted")
         .chat("muted", "list the muted peers")
-        .chat_answer_template("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
+        .chat_answer_template("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says")
+        .needs(ROOMS),
     super::ping::PING.only_with(features::CONTROL),
     command("connect", |f| Ok(Command::Connect(f.parsed("addr")?)))
         .takes(&[operand("addr", "multiaddr of a peer").json_field("addr")])
@@ -413,7 +439,8 @@ pub(super) static TABLE: &[Row] = &[
     variant_of("whoami", |_| Ok(Command::WhoAmI))
         .answer_lines(help)
         .chat("help h ?", "show this list")
-        .chat_answer_template("commands:\n  {@lines}"),
+        .chat_answer_template("commands:\n  {@lines}")
+        .needs(ROOMS),
     command("quit", |_| Ok(Command::Quit))
         .shell(Group::Node, "quit", "Stop the node.")
         .answer_template("the node ends")

@@ -82,14 +82,15 @@ impl UpgradedClient {
                     .await
                     .map(drop);
             }
-            Upgrade::Serve(..) if !features::REQUESTS.is_built => {
-                return Err(Refusal::NotBuilt(features::REQUESTS.noun));
-            }
             Upgrade::Forward(peer, service, listen) => {
                 let peer = self.resolve(peer).await?;
                 return self.forward(peer, service, listen).await;
             }
-            Upgrade::Serve(service, from) => return self.pass_calls(service, from, namings).await,
+            Upgrade::Serve(service, from) => {
+                let calls = self.pass_calls(service, from, namings);
+                let passed = features::run_if(|| features::REQUESTS.is_built, calls).await;
+                return passed.unwrap_or(Err(Refusal::NotBuilt(features::REQUESTS.noun)));
+            }
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
             Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },
         };

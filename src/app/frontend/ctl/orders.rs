@@ -71,8 +71,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
     match name {
         "overview" => return overview(&job),
-        "send" => return send::run(&job),
-        "listen" => return listen(&job),
+        "send" if features::ROOMS.is_built => return send::run(&job),
+        "listen" if features::ROOMS.is_built => return listen(&job),
         "ping" => return ping::run(&job),
         "search" if features::HISTORY.is_built => return export::search(&job),
         "export" if features::HISTORY.is_built => return export::export(&job),
@@ -84,12 +84,13 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     }
     let json_name = json_command_name(name, &job)?;
     let (UserCommand { command, answer_context }, mut command_json) = job.build_command(json_name)?;
-    if let Command::Accept(invitation) = &command
+    if features::ROOMS.is_built
+        && let Command::Accept(invitation) = &command
         && io::stdin().is_terminal()
     {
         invitation.check_pasted().map_err(|error| CtlError::Usage(error.to_string()))?;
     }
-    if name == "history" && job.node.is_all() {
+    if features::ROOMS.is_built && name == "history" && job.node.is_all() {
         command_json = listing::single_page(command_json)?;
     }
     if job.node.is_all() && name != "inbox" {
@@ -104,6 +105,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         print_error(
             "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
         );
+    }
+    if !features::ROOMS.is_built {
+        return job.show(&answer_context, answer);
     }
     // `Join` enters a room by its name, and `Accept` by an invitation.
     let is_invited = matches!(command, Command::Accept(_));
@@ -147,7 +151,9 @@ fn ask(
     } else {
         let _waiting = waiting(&"the node's answer");
         match command {
-            Command::History { .. } => listing::history(command_json, &mut |page| client.ask(page)),
+            Command::History { .. } if features::ROOMS.is_built => {
+                listing::history(command_json, &mut |page| client.ask(page))
+            }
             Command::Status if job.node.is_local() => ask_status(client, command_json),
             _ => client.ask(command_json),
         }
@@ -226,7 +232,7 @@ fn prepare(
         client.require(Release::Current)?;
     }
     match command {
-        Command::Join(room) => client.enable_room_warnings(room),
+        Command::Join(room) if features::ROOMS.is_built => client.enable_room_warnings(room),
         Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
         Command::History { .. } if features::HAS_LARGE => {
             command_json = command_json.flag("attachments", true)
@@ -281,6 +287,9 @@ fn check_open(
 fn overview(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect().inspect_err(|e| report_not_running(job, e))?;
     for name in ["status", "rooms", "peers", "nat"] {
+        if name == "rooms" && !features::ROOMS.is_built {
+            continue;
+        }
         if !job.is_json && name != "status" {
             print("")?;
         }

@@ -30,7 +30,7 @@ use crate::{
             text::one_line,
         },
     },
-    base::{files::os_text, limits, standard_streams::print_error},
+    base::{features, files::os_text, limits, standard_streams::print_error},
     engine::api::directions::bootstrap_option,
 };
 
@@ -76,7 +76,7 @@ fn command_json(args: &Pair) -> Result<Object, CtlError> {
 fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
     let ReceivedLine { line, value: opened } = client.ask(&command_json(args)?)?;
-    let new_room = if opened.has("founded") { args.room.as_ref() } else { None };
+    let new_room = if features::ROOMS.is_built && opened.has("founded") { args.room.as_ref() } else { None };
     if let Some(room) = new_room {
         print_error(&format!(
             "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \

@@ -102,32 +102,25 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     if features::MAINLINE.is_built && status.has("mainline") {
         row("mainline", dht(status));
     }
-    row("rooms", or_none(status.texts("rooms").join(", ")));
-    if status.has("privateRooms") {
-        let private = status.texts("privateRooms");
-        let mut public = status.texts("rooms");
-        public.retain(|room| !private.contains(room));
-        row("private", or_none(private.join(", ")));
-        row("public", or_none(public.join(", ")));
-    }
-    if let [first, ..] = status.texts("unjoinedRooms")[..] {
-        row(
-            "not joined",
-            format!("{}; 'warren join {first}' returns there", status.texts("unjoinedRooms").join(", ")),
-        );
+    if features::ROOMS.is_built {
+        room_rows(status, &mut row);
     }
     row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
-    row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
+    if features::ROOMS.is_built {
+        row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
+    }
     if count("todayBytesOut") > 0.0 {
         let from = count("todayBytesIn");
         let to = count("todayBytesOut");
         row("today", format!("{from} bytes from the Internet, {to} to it"));
     }
-    row("not shown", or_none(not_shown(status)));
+    if features::ROOMS.is_built {
+        row("not shown", or_none(not_shown(status)));
+    }
     if memory::IS_BUILT && status.has("memoryBytes") {
         row("memory", memory_usage(status));
     }
-    if status.has("keepBytes") {
+    if features::ROOMS.is_built && status.has("keepBytes") {
         row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
         for room in status.list("histories") {
             row("history", history_extent(room));
@@ -152,6 +145,24 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     }
     row("advice", status.text("advice").into());
     rows
+}
+
+/// Adds the rows that list the node's rooms.
+fn room_rows<'a>(status: &JsonValue, row: &mut dyn FnMut(&'a str, String)) {
+    row("rooms", or_none(status.texts("rooms").join(", ")));
+    if status.has("privateRooms") {
+        let private = status.texts("privateRooms");
+        let mut public = status.texts("rooms");
+        public.retain(|room| !private.contains(room));
+        row("private", or_none(private.join(", ")));
+        row("public", or_none(public.join(", ")));
+    }
+    if let [first, ..] = status.texts("unjoinedRooms")[..] {
+        row(
+            "not joined",
+            format!("{}; 'warren join {first}' returns there", status.texts("unjoinedRooms").join(", ")),
+        );
+    }
 }
 
 /// Describes the state of the mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.

@@ -45,7 +45,9 @@ pub(super) fn push_event(lines: &mut String, item: &Item, handle: &Handle, joins
         Item::Event(event) => event,
         Item::Missed(missed) => return push_line(lines, &json::lagged(*missed)),
     };
-    if let Event::At(event, Some(end)) = &**event
+    if !features::ROOMS.is_built {
+        push_line(lines, &json::event_line(event));
+    } else if let Event::At(event, Some(end)) = &**event
         && let [message] = json::messages_of(event)
     {
         let push = &mut |text: &str| json::push_with_positions(lines, text, message.content.messages(), end);

@@ -23,6 +23,9 @@ use crate::{
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
         _ if style.is_quiet() && is_detail(event, style) => return None,
+        Event::Started(me) if !features::ROOMS.is_built => {
+            format!("* you are {}\n* peer ID {}", me.nick, me.peer)
+        }
         Event::Started(me) => {
             let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
             let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
@@ -46,6 +49,9 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::RoomFounded(_) | Event::RoomOpened(_) if !features::PRIVATE.is_built => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
+        Event::Pairing(outcome) if features::PAIRING.is_built => format_pairing(outcome),
+        Event::Problem(text) => format!("! {}", printable(text)),
+        _ if !features::ROOMS.is_built => return None,
         Event::RoomFounded(room) => {
             format!("* you founded the private room {room}; to type there: /join {room}")
         }
@@ -79,12 +85,10 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             format!("! {}", text::gap(&style.room(room), author, *count))
         }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
-        Event::Pairing(outcome) if features::PAIRING.is_built => format_pairing(outcome),
         Event::Mail(_) | Event::Pairing(_) | Event::Transfer { .. } => return None,
         Event::Withdrawn(text) if features::HAS_EDITING && style.is_terminal => {
             format!("* the former text was: {}", printable(text))
         }
-        Event::Problem(text) => format!("! {}", printable(text)),
         // The line editor shows changes of the outbox.
         Event::Outbox(_) | Event::Withdrawn(_) => return None,
         // These are for programs.
