@@ -7,6 +7,7 @@
 # Options come after `sh -s --`, or after the name of this file:
 #
 #   --dry-run     only say what would be done
+#   --access      a small build without rooms, for a router that only lets its owner in; not on Debian
 #   --router      a smaller build that still has QUIC, NAT traversal, private rooms and ssh; not on Debian
 #   --minimal     the smallest build, where flash is scarce; not on Debian
 #   --from URL    take everything from a copy of the release at another address
@@ -26,14 +27,14 @@ main() {
     while [ $# -gt 0 ]; do
         case $1 in
             --dry-run) dry=1 ;;
-            --router | --minimal) bundle=${1#--} ;;
+            --access | --router | --minimal) bundle=${1#--} ;;
             --from)
                 [ $# -gt 1 ] || fail '--from needs an address'
                 URL=${2%/}
                 shift
                 ;;
             --remove | --purge) action=${1#--} ;;
-            *) fail "unknown option '$1'; there are --dry-run, --router, --minimal, --from URL, --remove and --purge" ;;
+            *) fail "unknown option '$1'; there are --dry-run, --access, --router, --minimal, --from URL, --remove and --purge" ;;
         esac
         shift
     done
@@ -97,7 +98,7 @@ find_way() {
         arch=$(. /etc/openwrt_release && echo "$DISTRIB_ARCH")
         package=warren
         # An installed smaller package stays what it is.
-        for smaller in warren-minimal warren-router; do
+        for smaller in warren-minimal warren-access warren-router; do
             ! "${way}_has" $smaller || package=$smaller
         done
         [ "$bundle" = full ] || package=warren-$bundle
@@ -155,7 +156,7 @@ openwrt_done() {
 
 # openwrt_take REMOVE: and for that.
 openwrt_take() {
-    for package in luci-app-warren warren-minimal warren-router warren; do
+    for package in luci-app-warren warren-minimal warren-access warren-router warren; do
         ! "${way}_has" $package || run $way "$1" $package
     done
     "${way}_forget"

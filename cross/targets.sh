@@ -30,7 +30,7 @@ mipsr2-unknown-linux-musl|$MIPS_R2|qemu-mips-static -cpu 4KEc|Atheros, Lantiq an
 mipsr2el-unknown-linux-musl|$MIPS_R2|qemu-mipsel-static -cpu 4KEc|MediaTek MT7620, MT7621 and MT7628 routers
 x86_64-unknown-linux-musl|||PCs, virtual machines, containers
 "
-BUNDLES='minimal router full'
+BUNDLES='minimal access router full'
 
 # Passes of LLVM that shuffle what could stand as it was written, or keep a value in several places. Without them
 # code is no larger, packs 6 % better, and is as fast within the noise.

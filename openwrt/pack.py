@@ -167,6 +167,7 @@ def ipk(recipe, arch, entries, time):
         ("Description", recipe.description()),
     ]
     scripts = {
+        "preinst": recipe.script("preinst"),
         "postinst": f'#!/bin/sh\n{OPTIONAL}{FUNCTIONS}default_postinst "$0" "$@"\n',
         "postinst-pkg": recipe.script("postinst"),
         "prerm": f'#!/bin/sh\n{FUNCTIONS}default_prerm "$0" "$@"\n',
@@ -201,6 +202,8 @@ def apk(recipe, arch, entries, time):
         "post-install": f"#!/bin/sh\n{after}", "pre-deinstall": f"#!/bin/sh\n{begin}default_prerm\n",
         "post-upgrade": f"#!/bin/sh\nexport PKG_UPGRADE=1\n{after}",
     }
+    if before := recipe.script("preinst"):
+        scripts |= {"pre-install": before, "pre-upgrade": before.replace("\n", "\nexport PKG_UPGRADE=1\n", 1)}
     info = {
         "name": name, "version": recipe.version, "description": recipe.description(),
         "arch": "noarch" if arch == "all" else arch, "license": recipe.variables["PKG_LICENSE"], "origin": "warren",

@@ -98,6 +98,9 @@ async function status() {
 	assert.match(words(page.render(behind)), /reach it through relays/);
 	assert.doesNotMatch(words(page.render({ ...behind, nat: { ...nat, relays: [] } })), /through relays/, 'it has no relay');
 
+	assert.match(text, /Invite to a room/);
+	assert.doesNotMatch(words(page.render({ ...behind, noRooms: {}, rooms: undefined })), /Invite to a room|Rooms/);
+
 	assert.match(text, /Mainline DHT off/);
 	const dht = { ...behind.status, mainline: 'on', mainlineNodes: 31, mainlineExternal: [ '192.0.2.7:4001' ] };
 	assert.match(words(page.render({ ...behind, status: dht })), /on, 31 nodes answer 192\.0\.2\.7:4001/);
@@ -244,7 +247,7 @@ async function truth() {
 }
 
 async function settings() {
-	const options = {};
+	let options = {};
 	const form = { Map: class {
 		constructor(package_) { assert.strictEqual(package_, 'warren'); }
 		section(type, name) {
@@ -258,7 +261,12 @@ async function settings() {
 		}
 		render() { return 'rendered'; }
 	}, NamedSection: 'NamedSection', Flag: 'Flag', Value: 'Value', ListValue: 'ListValue', DynamicList: 'DynamicList' };
-	assert.strictEqual(await load('warren/settings', { form }).render(), 'rendered');
+	const page = load('warren/settings', { form, uci: { get: (package_, section, name) => ({ keep: '3d', public_rooms: '0' })[name] } });
+	page.render([ { stdout: '{"cmd":"noRooms"}\n' } ]);
+	assert.deepStrictEqual([ 'room', 'public_rooms', 'keep', 'allow_forward', 'mode' ].filter((name) => options[name]),
+		[ 'keep', 'allow_forward', 'mode' ], 'without rooms, only those of their options show that are set');
+	options = {};
+	assert.strictEqual(await page.render([ {} ]), 'rendered');
 	const script = fs.readFileSync(path.join(__dirname, '../warren/files/warren.init'), 'utf8');
 	for (const [ , name, mode ] of script.matchAll(/^(\w+) (both|run|relay) /gm))
 		assert.strictEqual(options[name].mode || 'both', mode, `${name} shows in the mode that has it`);

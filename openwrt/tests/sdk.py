@@ -36,6 +36,8 @@ panic: ; echo 'fn main() { _ = std::thread::spawn(|| panic!()).join() }' | \
 rustflags: ; @echo $(CARGO_RUSTFLAGS)
 prepare: ; mkdir -p $(PKG_BUILD_DIR) && $(Build/Prepare)
 compile: ; $(Build/Compile)
+export PREINST = $(Package/warren-access/preinst)
+preinst: ; IPKG_INSTROOT=$(TOPDIR) sh -c "$$PREINST"
 PACKAGE := warren
 install: ; $(call Package/$(PACKAGE)/install,$(TOPDIR)/root)
 """
@@ -65,12 +67,28 @@ class Sdk(unittest.TestCase):
             self.assertEqual("--cfg=fix_y2038" in self.make(f"ARCH={arch}", "rustflags").stdout, is_fixed, arch)
 
     def test_the_smaller_builds_install_the_service(self) -> None:
-        for variant in "minimal", "router":
+        for variant in "minimal", "access", "router":
             made = self.make(f"BUILD_VARIANT={variant}", f"PACKAGE=warren-{variant}", "prepare", "compile", "install")
             self.assertEqual(made.returncode, 0, made.stderr)
             for name in "usr/bin/warren", "etc/init.d/warren":
                 self.assertTrue((self.top / "root" / name).exists(), f"warren-{variant} lacks {name}")
             shutil.rmtree(self.top / "root")
+
+    def test_access_is_refused_where_a_permission_goes_through_a_room(self) -> None:
+        (self.top / "bin/opkg").symlink_to("npm")
+        for name, line, is_refused in [
+            ("warren/contacts", "allow 22 16Uiu2\ncontact room 16Uiu2 key", False),
+            ("warren/contacts", "until 9 9 allow 22 room den", True),
+            ("warren/contacts", "named 22 16Uiu2 den ada/phone", True),
+            ("config/warren", "list room den\nlist allow_forward '22 from laptop'\n#list operator 'room den'", False),
+            ("config/warren", "\tlist allow_forward '22 from room den'", True),
+        ]:
+            file = self.top / "etc" / name
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(line + "\n")
+            made = self.make("preinst")
+            self.assertEqual((made.returncode != 0, "lock you out" in made.stderr), (is_refused, is_refused), line)
+            file.unlink()
 
     def test_a_panic_in_any_thread_ends_the_process(self) -> None:
         self.make("panic").check_returncode()

@@ -57,9 +57,17 @@ define Package/warren-router
   CONFLICTS:=warren warren-minimal
 endef
 
+define Package/warren-access
+  $(call Package/warren/Default)
+  TITLE+= (access)
+  VARIANT:=access
+  PROVIDES:=warren
+  CONFLICTS:=warren warren-minimal warren-router
+endef
+
 define Package/warren/description
   Connects machines behind NATs over libp2p. warren-minimal has only public chat rooms over TCP.
-  warren-router adds QUIC, NAT traversal, private rooms, and remote access to ports and subnets.
+  warren-access has only remote access to ports and subnets, with QUIC and NAT traversal. warren-router adds rooms to that.
   The full package also has files, MQTT, history on disk, a web page and a relay.
 endef
 
@@ -73,6 +81,19 @@ define Package/warren/postinst
 if [ "$${PKG_UPGRADE}" != 1 ] && [ ! -e "$${IPKG_INSTROOT}/etc/warren/identity.key" ]; then
 	sed -Ei "s/#(option (public_rooms|files_in_flash|mdns_everywhere)) '1'/\1 '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
 fi
+endef
+
+# A permission through a room gives nothing without rooms, and may be the owner's only way in. If opkg refuses the package,
+# the manual's commands for changing the build reinstall the old one. apk would install the package all the same.
+define Package/warren-access/preinst
+#!/bin/sh
+[ "$${PKG_UPGRADE}" != 1 ] && [ ! -e /tmp/warren-without-rooms ] && command -v opkg >/dev/null || exit 0
+for file in "$${IPKG_INSTROOT}/etc/warren/contacts" "$${IPKG_INSTROOT}/etc/config/warren"; do
+	[ -f "$$file" ] && grep -qiE '^(until .*)?(named |allow [^ ]+ room )|^[^#]*(allow_forward|operator)[^#]*room ' "$$file" || continue
+	echo "warren-access has no rooms, but $$file has a permission through a room, so it could lock you out." >&2
+	echo 'Pair your device and allow it by its name. Then run: touch /tmp/warren-without-rooms' >&2
+	exit 1
+done
 endef
 
 define Build/Prepare
@@ -105,6 +126,10 @@ endef
 
 Package/warren-minimal/description = $(Package/warren/description)
 Package/warren-minimal/conffiles = $(Package/warren/conffiles)
+Package/warren-access/description = $(Package/warren/description)
+Package/warren-access/conffiles = $(Package/warren/conffiles)
+Package/warren-access/postinst = $(Package/warren/postinst)
+Package/warren-access/install = $(Package/warren-minimal/install)
 Package/warren-router/description = $(Package/warren/description)
 Package/warren-router/conffiles = $(Package/warren/conffiles)
 Package/warren-router/postinst = $(Package/warren/postinst)
@@ -112,4 +137,5 @@ Package/warren-router/install = $(Package/warren-minimal/install)
 
 $(eval $(call BuildPackage,warren))
 $(eval $(call BuildPackage,warren-minimal))
+$(eval $(call BuildPackage,warren-access))
 $(eval $(call BuildPackage,warren-router))

@@ -3,7 +3,7 @@
 set -eu
 
 case $1 in
-warren | warren-minimal | warren-router) ;;
+warren | warren-minimal | warren-access | warren-router) ;;
 *) exit 0 ;;
 esac
 

@@ -61,7 +61,7 @@ def play(arguments: argparse.Namespace) -> bool:
     programs = find_chromium()
     internet = Internet()
     with script.lab(arguments) as lab:
-        box, _ = online(lab, arguments, "router", internet)
+        box, _ = online(lab, arguments, "access", internet)
         home = Home(internet, "port-restricted", is_recorded=False)
         device = Site(lab, box.pc.space, box.pc.space.address, device_files())
         outside_ip = internet.servers(1)[0][0]

@@ -65,6 +65,15 @@ def memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
     print(f"  programs had {before} kB before it started, and have {idle.available} kB", flush=True)
 
 
+def contact_memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
+    contact = outsider(lab, box, "quic")
+    contact.event("peer_connected", peerId=box.serve(bootstrap=[contact.at("quic")], public_rooms="0"))
+    box.sh(f"warren pair {contact.ok('pair')['code']}")
+    time.sleep(SETTLING_SECONDS)
+    idle = box.memory()
+    print(f"  idle with one contact: {idle.node} kB anonymous or dirty, {idle.resident} kB resident", flush=True)
+
+
 def tunnel(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
     ways = open_tunnels(lab, box)
     for direction in ENDS:
@@ -176,6 +185,7 @@ def programmed(before: list[bytes], after: list[bytes]) -> int:
 # Each gets a new machine for each of its bundles.
 PARTS = {
     "memory": (memory, ["router", "full"]),
+    "contact-memory": (contact_memory, ["access", "router"]),
     "tunnel": (tunnel, ["router"]),
     "idle-writes": (idle_writes, ["router"]),
     "history-writes": (history_writes, ["full"]),

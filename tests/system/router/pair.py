@@ -4,7 +4,7 @@ import argparse
 import re
 import time
 
-from box import Box, online
+from box import LAN, Box, online
 from pylab import script
 from pylab.checks import check, expect, until
 from pylab.homes import Home
@@ -21,7 +21,7 @@ NTP_SECONDS = 15
 def play(arguments: argparse.Namespace) -> bool:
     internet = Internet()
     with script.lab(arguments) as lab:
-        box, line = online(lab, arguments, "router", internet)
+        box, line = online(lab, arguments, arguments.bundle, internet)
         home = Home(internet, "port-restricted", is_recorded=False)
         if arguments.through == "dht":
             dht = Dht(internet)
@@ -44,19 +44,22 @@ def play(arguments: argparse.Namespace) -> bool:
         check("the firewall keeps the WAN from dropbear", not home.host.listens(22, box.public))
         router = box.serve(**{options[0].removeprefix("--").replace("-", "_"): options[1::2]})
         ntp()
-        began = pair(box, laptop)
-        use(box, laptop, router, "the code", began)
+        has_room = arguments.bundle != "access"
+        began = pair(box, laptop, has_room)
+        use(box, laptop, router, "the code", began, has_room)
         box.pull_plug()
         box.boot()
         began = time.monotonic()
         ntp()
-        use(box, laptop, router, "the power cut and the boot", began)
+        use(box, laptop, router, "the power cut and the boot", began, has_room)
     return True
 
 
-def pair(box: Box, laptop: Node) -> float:
+def pair(box: Box, laptop: Node, has_room: bool) -> float:
     """Returns when the code was typed."""
-    with box.open(f"warren pair --name laptop --allow 22 --room {ROOM}") as shell, shell.makefile() as output:
+    room = f"--room {ROOM}" if has_room else ""
+    command = f"warren pair --name laptop --allow 22 --allow {LAN}.0/24 {room}"
+    with box.open(command) as shell, shell.makefile() as output:
         shown = ""
         while not (code := re.search(r"\b\w{4}(-\w{4}){3}\b", shown)):
             expect(line := output.readline(), f"the router prints no code: {shown}")
@@ -67,7 +70,7 @@ def pair(box: Box, laptop: Node) -> float:
     return began
 
 
-def use(box: Box, laptop: Node, router: str, when: str, began: float) -> None:
+def use(box: Box, laptop: Node, router: str, when: str, began: float, has_room: bool) -> None:
     machine, tries = laptop.machine, []
 
     def ssh(command: str) -> str | None:
@@ -77,6 +80,10 @@ def use(box: Box, laptop: Node, router: str, when: str, began: float) -> None:
     answer = until(f"ssh works after {when}", lambda: ssh("echo $(hostname) in $(date +%Y)"), pause=1).strip()
     took = f"{time.monotonic() - began:.0f} s after {when}, at try {len(tries)}"
     check(f"ssh reaches the {answer}, {took}", answer.startswith("router in "))
+    machine.run(machine.warren, "wake", "router", "00:11:22:33:44:55")
+    check(f"the router lists the laptop after {when}", "laptop" in box.sh("warren devices"))
+    if not has_room:
+        return
     # Unlike `warren pub`, these commands do not visit a room that the node is not in.
     laptop.insist("send", room=ROOM, text=f"question after {when}")
     until("the router hears the room", lambda: when in box.sh(f"warren ctl history {ROOM}"), pause=2)

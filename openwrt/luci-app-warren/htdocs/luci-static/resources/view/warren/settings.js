@@ -1,6 +1,8 @@
 'use strict';
 'require view';
 'require form';
+'require fs';
+'require uci';
 
 /* /etc/config/warren as a form. warren alone reads the values, in all their spellings, and the log names what it refuses.
  * So the form refuses only what lacks the core of its kind. */
@@ -27,7 +29,7 @@ function isRoom(section, value) {
 const GENERAL = [
 	[ form.Flag, 'enabled', _('Enabled'), '', { rmempty: false } ],
 	[ form.ListValue, 'mode', _('Mode'), _('A relay is a fixed point for other nodes, at a port that they can reach.'),
-		{ values: { run: _('Take part in rooms'), relay: _('Be a relay') } } ],
+		{ values: { run: _('Be an ordinary node'), relay: _('Be a relay') } } ],
 	[ form.Value, 'nick', _('Name'), _('The nickname that other members see. Without one, the end of the peer ID.'),
 		{ datatype: 'maxlength(32)' } ],
 	[ form.DynamicList, 'room', _('Rooms'),
@@ -167,6 +169,10 @@ const TABS = [
 	[ 'limits', _('Limits of a relay'), LIMITS ]
 ];
 
+/* How the names of the options begin that the build `access` lacks. */
+const NEEDS_ROOMS = new RegExp('^(room|public_rooms|dht|allow_origin|fleet|mailbox|typing|batch|mesh|author|relaying|portmap|metrics|web|' +
+	'mqtt|keep|history|sync|allow_files|accept_files|files_in|plain|max_|circuit|network_mib)');
+
 function add(section, tab, [ type, name, title, description, more ]) {
 	const option = section.taboption(tab, type, name, title, description);
 	for (const key in more) {
@@ -180,12 +186,17 @@ function add(section, tab, [ type, name, title, description, more ]) {
 }
 
 return view.extend({
-	render: function() {
-		const map = new form.Map('warren', 'warren', _('Rooms between routers, without a server.'));
+	load: () => Promise.all([ fs.exec('/usr/libexec/luci-warren', [ 'show' ]).catch(() => ({})), uci.load('warren') ]),
+
+	render: function([ shown ]) {
+		const hasRooms = !shown.stdout?.startsWith('{"cmd":"noRooms"}');
+		/* What a larger build has left stays visible, so that the user can remove it. */
+		const isOffered = ([ , name ]) => hasRooms || !NEEDS_ROOMS.test(name) || (uci.get('warren', 'main', name) ?? '0') !== '0';
+		const map = new form.Map('warren', 'warren', _('Connects machines behind routers, without a server.'));
 		const section = map.section(form.NamedSection, 'main', 'warren');
 		for (const [ tab, title, options ] of TABS) {
 			section.tab(tab, title);
-			options.forEach((option) => add(section, tab, option));
+			options.filter(isOffered).forEach((option) => add(section, tab, option));
 		}
 		return map.render();
 	}

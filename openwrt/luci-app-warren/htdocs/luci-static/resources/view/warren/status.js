@@ -349,7 +349,7 @@ function showAccess(answers) {
 	const { status, rosters } = answers;
 	const rows = [ ...everybody(answers).map(holderRow), ...rosters.flatMap(invitationRows) ];
 	return section(_('Who has access'),
-		bar(button(_('Pair a device'), () => pair(status), 'positive'), button(_('Invite to a room'), () => invite(status), 'positive'),
+		bar(button(_('Pair a device'), () => pair(status), 'positive'), !answers.noRooms && button(_('Invite to a room'), () => invite(status), 'positive'),
 			...rosters.filter((roster) => isOwner(roster) && (!roster.hasRecoveryCode || roster.recoveryCodeWaits)).map(recoveryButton)),
 		...(rows.length ? rows : [ paragraph(_('Nobody has access yet.')) ]));
 }
@@ -462,7 +462,8 @@ function show(answers) {
 
 /** @type {(answers: Answer) => Element[]} */
 function showDetails(answers) {
-	return answers.status ? PARTS.map(([ name, title, part ]) => section(title, part(answers[name]))) : [ paragraph(answers.trouble || '-') ];
+	const parts = PARTS.filter(([ name ]) => answers[name]);
+	return answers.status ? parts.map(([ name, title, part ]) => section(title, part(answers[name]))) : [ paragraph(answers.trouble || '-') ];
 }
 
 /** An unchanged part stays, with its focus and selection. @type {(place: Element, parts: Element[]) => void} */
