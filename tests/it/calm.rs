@@ -61,17 +61,24 @@ fn a_file_has_a_bar_while_it_is_sent() {
 #[test]
 fn the_help_describes_the_everyday_commands_of_this_build() {
     let help = finish(&Dir::new(), &["--help"]).stdout;
-    let (_, rest) = help.split_once("\nCommands:\n").expect("a list");
-    let (list, end) = rest.split_once("\n\n").expect("a text after the list");
+    let [_usage, _about, list, end] = help.split("\n\n").collect::<Vec<_>>()[..] else { panic!("{help}") };
     let mut names = Vec::new();
-    for row in list.lines() {
-        let (name, _description) = row.trim().split_once("  ").expect("a name and a description");
-        names.push(name);
+    for row in list.lines().filter_map(|line| line.strip_prefix("  ")) {
+        let (commands, _description) = row.split_once("  ").expect("commands and a description");
+        names.extend(commands.split(", "));
     }
-    assert_eq!(names[0], "run", "{help}");
+    assert!(list.lines().next().is_some_and(|heading| heading.ends_with(':')), "{help}");
     for (name, is_built) in [
         ("status", cfg!(feature = "control")),
         ("up", cfg!(feature = "pairing")),
+        ("devices", cfg!(feature = "pairing")),
+        ("forward", cfg!(feature = "control")),
+        ("exec", cfg!(feature = "exec")),
+        ("pub", cfg!(feature = "control")),
+        ("sub", cfg!(feature = "control")),
+        ("run", true),
+        ("send", false),
+        ("rooms", false),
         ("msg", cfg!(all(feature = "control", feature = "mail"))),
         ("send-file", cfg!(all(feature = "control", feature = "transfers"))),
     ] {

@@ -295,8 +295,9 @@ fn help_mentions_every_option() {
     for word in ["--help", "help", "-h", "--help-all"] {
         let ended = finish(&dir, &[word]);
         assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{word}");
+        let with_peer_id = if cfg!(feature = "control") { "status" } else { "id" };
         let listed: &[&str] =
-            if word == "--help-all" { &["run", "relay", "id", "nat", "ctl"] } else { &["run", "id"] };
+            if word == "--help-all" { &["run", "relay", "id", "nat", "ctl"] } else { &["run", with_peer_id] };
         for &subcommand in listed {
             assert!(
                 ended.stdout.split([' ', ',', '\n']).any(|name| name == subcommand),

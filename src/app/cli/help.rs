@@ -15,7 +15,7 @@ use crate::base::features;
 /// The column at which descriptions begin.
 const DESCRIPTION_COLUMN: usize = 26;
 
-/// The column at which descriptions begin in the list of commands of a short help.
+/// The column at which descriptions begin in the short help of `warren ctl`.
 const COMMAND_INDENT: usize = 13;
 
 /// Maximum width of the help, in columns.
@@ -33,31 +33,51 @@ const GROUPS: [(Group, &str); 5] = [
     (Group::Node, "Node"),
 ];
 
-/// The commands that `warren --help` describes: the name, whether this build can serve the command, and a
-/// description that fits one line. A further row would exceed [`HEIGHT`].
-const EVERYDAY_COMMANDS: [(&str, bool, &str); 15] = [
-    ("run", true, "Join rooms and chat"),
-    ("up", features::PAIRING.is_built, "Run a node as a service; accepts an invitation or a pairing code"),
-    ("down", features::PAIRING.is_built, "Stop that service"),
-    ("status", features::CONTROL.is_built, "Show what works, and what to do"),
-    ("invite", features::CONTROL.is_built, "Print an invitation to a room"),
-    ("join", features::CONTROL.is_built, "Join a room, by its name or by an invitation"),
-    ("rooms", features::CONTROL.is_built, "List the rooms and their members"),
-    ("send", features::CONTROL.is_built, "Send a message to a room"),
-    ("msg", features::MAIL.is_built, "Send a message to one peer"),
-    ("send-file", features::TRANSFERS.is_built, "Send files or folders to one peer"),
-    ("pair", features::PAIRING.is_built, "Pair with another machine by a short code"),
-    ("allow", features::PAIRING.is_built, "Grant permissions to a peer, such as port 22 for ssh"),
-    ("ssh", features::CONTROL.is_built, "Log in to a peer with OpenSSH"),
-    ("relay", features::RELAY_SERVER.is_built, "Run a public node that helps others connect"),
-    ("id", true, "Show this machine's peer ID"),
+/// A row of `warren --help`: one or two commands, whether this build can serve them, and a description that fits
+/// one line.
+type EverydayRow = (&'static str, bool, &'static str);
+
+/// The rows of `warren --help`, by what people come for. A command that only repeats one of these is left to
+/// `--help-all`. A further row would exceed [`HEIGHT`].
+const EVERYDAY_COMMANDS: [(&str, &[EverydayRow]); 3] = [
+    (
+        "Connect your machines",
+        &[
+            ("up, down", features::PAIRING.is_built, "Start or stop this machine's node as a service"),
+            ("pair, allow", features::PAIRING.is_built, "Pair by a short code, and grant permissions"),
+            ("devices", features::PAIRING.is_built, "List your devices, and who may reach what"),
+            ("status", features::CONTROL.is_built, "Show what works, and what to do"),
+            ("relay", features::RELAY_SERVER.is_built, "Run a public node that helps others connect"),
+            // `status` shows the peer ID too.
+            ("id", !features::CONTROL.is_built, "Show this machine's peer ID"),
+        ],
+    ),
+    (
+        "Reach another machine",
+        &[
+            ("ssh", features::CONTROL.is_built, "Log in with OpenSSH"),
+            ("forward", features::CONTROL.is_built, "Open a proxy into its network, or forward a port"),
+            ("send-file", features::TRANSFERS.is_built, "Send files or folders"),
+            ("exec", features::EXEC.is_built, "Run a program or a test on a free board"),
+        ],
+    ),
+    (
+        "Send messages",
+        &[
+            ("run", features::ROOMS.is_built, "Join rooms and chat"),
+            ("invite", features::ROOM_CONTROL.is_built, "Print an invitation to a room, for 'up' or 'run'"),
+            ("msg", features::MAIL.is_built, "Write to one peer"),
+            ("pub", features::ROOM_CONTROL.is_built, "Send text or data to a room from a script"),
+            ("sub", features::ROOM_CONTROL.is_built, "Print the messages of a room"),
+        ],
+    ),
 ];
 
+/// The column at which descriptions begin in [`EVERYDAY_COMMANDS`].
+const EVERYDAY_INDENT: usize = 15;
+
 /// The end of `warren --help`.
-const MORE_HELP: &str = "
-'warren --help-all' lists all commands, with examples.
-'warren COMMAND --help' shows the options of a command.
-";
+const MORE_HELP: &str = "\nAll commands: 'warren --help-all'. Their options: 'warren COMMAND --help'.\n";
 
 /// The section of `warren --help-all` that compares the commands that send a message. The names are quoted,
 /// because scripts read each indented word of that help as a command.
@@ -127,14 +147,21 @@ fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
     text
 }
 
-/// Appends a row for each of the [`EVERYDAY_COMMANDS`] that this build has.
+/// Appends the rows of [`EVERYDAY_COMMANDS`] that this build has, below their headings.
 fn list_everyday_commands(text: &mut String, commands: &[Grammar]) {
-    *text += "\nCommands:\n";
-    for (name, is_built, description) in EVERYDAY_COMMANDS {
-        if is_built
-            && commands.iter().any(|command| command.name == name && command.missing_feature.is_none())
-        {
-            append_wrapped(text, &format!("  {name}"), description, COMMAND_INDENT);
+    *text += "\n";
+    for (mut heading, rows) in EVERYDAY_COMMANDS {
+        for (names, is_built, description) in rows {
+            let first_name = names.split(',').next();
+            let is_offered =
+                |command: &Grammar| Some(command.name) == first_name && command.missing_feature.is_none();
+            if !is_built || !commands.iter().any(is_offered) {
+                continue;
+            }
+            if !heading.is_empty() {
+                *text += &format!("{}:\n", std::mem::take(&mut heading));
+            }
+            append_wrapped(text, &format!("  {names}"), description, EVERYDAY_INDENT);
         }
     }
 }
