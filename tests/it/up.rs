@@ -9,8 +9,14 @@ use crate::net::{
 
 /// Runs a command on a host called `attic`, whose `/run` shows no systemd.
 fn on_host(dir: &Dir, words: &[&str]) -> Ended {
+    in_namespaces(dir, "--mount", words)
+}
+
+/// Like [`on_host`], with a further option of `unshare`.
+fn in_namespaces(dir: &Dir, option: &str, words: &[&str]) -> Ended {
     let (inner, mut command) = (warren(dir), Command::new("unshare"));
     command.args([
+        option,
         "--mount",
         "--uts",
         "sh",
@@ -69,10 +75,35 @@ fn up_changes_nothing_for_wrong_words() {
         "warren:den",
         "warren:den?p",
         "--nick=",
+        "--relay-members=family",
+        "--relay-members=4001",
+        "--relay-members=home.example.net:0",
         "--bootstrap=/dns/a\noperator x/tcp/1",
     ] {
         assert_eq!(on_host(&dir, &["up", word]).code, Some(2), "{word}");
         assert_eq!(fs::read_to_string(&file).expect("a file"), own_lines());
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+#[cfg(feature = "relay-server")]
+fn up_makes_a_familys_relay_from_its_public_name() {
+    let dir = Dir::new();
+    let file = dir.configure("no-ipv6\n");
+    for said in ["added to", "stays as it is"] {
+        let up = in_namespaces(&dir, "--net", &["up", "--relay-members", "home.example.net:4002"]);
+        assert_eq!((up.code, &*up.stderr), (Some(0), ""));
+        assert!(
+            up.stdout.contains(said) && up.stdout.contains("--bootstrap home.example.net:4002"),
+            "{up:?}"
+        );
+        assert_eq!(
+            fs::read_to_string(&file).expect("a file"),
+            "no-ipv6\nremember\nno-public-rooms\nrelay-members\n\
+             listen /ip4/0.0.0.0/tcp/4002\nlisten /ip4/0.0.0.0/udp/4002/quic-v1\n\
+             external /dns/home.example.net/tcp/4002\nexternal /dns/home.example.net/udp/4002/quic-v1\n"
+        );
     }
 }
 

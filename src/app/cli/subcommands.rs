@@ -63,13 +63,16 @@ arguments! {
     struct Up = subcommand("up").with_help_word().needs(features::PAIRING);
 
     /// the name that others see (default: the host's name)
-    nick: Option<String> = value("name");
+    nick: Option<String> = value("name").everyday();
 
-    /// address of a relay that both homes use; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
+    /// a relay that both homes use, as home.example.net; may be repeated
+    bootstrap: Vec<String> = value("host").everyday();
+
+    /// be that relay for members and contacts, under this public name; TCP and UDP port 4001 have to lead here
+    relay_members: Option<String> = value("host").needs(features::FAMILY_RELAY).everyday();
 
     /// meet in BitTorrent's DHT, without being asked
-    mainline: bool = switch().needs(features::MAINLINE);
+    mainline: bool = switch().needs(features::MAINLINE).everyday();
 
     /// the same, by this node of the DHT; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
@@ -90,6 +93,9 @@ arguments! {
 arguments! {
     /// Stop the service of 'warren up', also for the next boot. Nothing is deleted.
     struct Down = subcommand("down").with_help_word().needs(features::PAIRING);
+
+    /// do not ask if that ends this session
+    yes: bool = switch();
 
     /// the state directory of the node that is meant
     state_dir: Option<String> = value("dir");

@@ -13,6 +13,7 @@ use libp2p::PeerId;
 use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
+    print_json,
 };
 use crate::{
     app::frontend::{json::Object, mainline},
@@ -36,17 +37,47 @@ pub(super) fn ask_guarded(
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&with_session(command_json.clone()));
     drop(wait);
-    let would_end_session = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("tunnel"));
-    if !would_end_session || is_json || !io::stdin().is_terminal() {
+    if !would_end_session(&answer) || is_json || !io::stdin().is_terminal() {
         return answer;
     }
+    ask_user()?;
+    client.ask(command_json)
+}
+
+/// Fails if this session goes through the node that is about to be stopped, unless the user agrees at the terminal.
+/// Returns whether the user has agreed.
+pub(super) fn confirm_stop(mut client: ControlClient, is_json: bool) -> Result<bool, CtlError> {
+    if ssh_connection().is_none() && env::var_os("WARREN_PEER").is_none() {
+        return Ok(false);
+    }
+    let answer = client.ask(&with_session(Object::command("check_stop")));
+    // Any other failure is ignored, since a node that hangs has to be stopped too.
+    if !would_end_session(&answer) {
+        return Ok(false);
+    }
+    if is_json {
+        print_json(answer)?;
+    } else if io::stdin().is_terminal() {
+        ask_user()?;
+    } else {
+        answer?;
+    }
+    Ok(true)
+}
+
+fn would_end_session(answer: &Result<ReceivedLine, CtlError>) -> bool {
+    matches!(answer, Err(CtlError::Refused(refusal)) if refusal.is("tunnel"))
+}
+
+/// Fails unless the user agrees to end this session.
+fn ask_user() -> Result<(), CtlError> {
     write_error("This session comes from a device that loses its access, and will end. Go on? [y/N] ".into());
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(CtlError::Stdio)?;
     if mainline::answer(&line) != Some(true) {
         return Err(CtlError::Failed("nothing was changed".into()));
     }
-    client.ask(command_json)
+    Ok(())
 }
 
 /// Adds the fields that describe this process's ssh login, and the peer whose job or request has started it.

@@ -10,6 +10,7 @@ mod changes;
 mod hub;
 pub(super) mod maintenance;
 mod names;
+mod relay;
 
 use std::{
     fs::{self, File},
@@ -23,12 +24,13 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tinyjson::JsonValue;
 
-use self::changes::Reload;
+use self::{changes::Reload, relay::RelayAddresses};
 use super::{
     CtlError, Spawn, address,
     client::ControlClient,
     limits, mainline, orders, pair_running_node, print_json, print_progress,
     service::{INIT_SCRIPT, Kind, Service, cannot_write, poll_until},
+    session,
     sockets::{self, socket_for_state_dir},
     version::Release,
 };
@@ -44,6 +46,7 @@ use crate::{
         },
     },
     base::{
+        features,
         files::{self, durable, os_text},
         model::{Invitation, Role, code::Code, limits::NICK_BYTES},
         standard_streams::{print_error, waiting},
@@ -71,6 +74,8 @@ const LISTING_WAIT: Duration = Duration::from_secs(10);
 struct Setup {
     args: Up,
     service: Service,
+    /// Empty without `--relay-members`.
+    relay: RelayAddresses,
 }
 
 /// A child node that runs only during this command, on a machine without a service manager. If this process
@@ -115,14 +120,14 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         setup.check_key(&status, config, &socket)?;
     }
     setup.name_node(&mut client, &status)?;
-    setup.choose_discovery(&mut client, &status, invitation.is_some())?;
-    // A relay for members gives a reservation only once this node has become a member.
-    let becomes_member = invitation.as_ref().is_some_and(makes_member);
-    if !becomes_member {
+    setup.choose_discovery(&mut client, &status, config.as_ref(), invitation.is_some())?;
+    // A relay for members gives a reservation only once this node has become a member or a contact.
+    let is_admitted = invitation.as_ref().map_or(!setup.args.invitation.is_empty(), makes_member);
+    if !is_admitted {
         await_reservation(&mut client, &status);
     }
     setup.join_or_pair(&mut client, invitation, os_text::encode(&socket))?;
-    if becomes_member {
+    if is_admitted {
         await_reservation(&mut client, &status);
     }
     for line in names::describe(&mut client, config.as_ref().and_then(|config| config.kept.as_ref()))? {
@@ -146,13 +151,17 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     if setup.args.invitation.is_empty() {
         let warren = setup.service.command();
         setup.report_progress(&format!("to give another machine ssh: {warren} pair --allow 22"))?;
-        setup.report_progress(&format!("to invite somebody to a room: {warren} invite --private family"))?;
+        if features::ROOMS.is_built {
+            setup.report_progress(&format!(
+                "to invite somebody to a room: {warren} invite --private family"
+            ))?;
+        }
     }
     Ok(())
 }
 
 /// Implements `warren down`.
-pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
+pub(crate) fn down(Down { yes, state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
     let setup = Setup::new(Up { state_dir, json, ..Up::default() }, spawn)?;
     let service = &setup.service;
     // Refuse if `--state-dir` names other state files (`kept`) than those of the user's service.
@@ -164,7 +173,17 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
             "the service is another node; to stop this one: warren quit --state-dir '{dir}'"
         )));
     }
+    let mut is_confirmed = yes;
+    for socket in setup.sockets_of_node()? {
+        if !is_confirmed && let Ok(client) = ControlClient::connect(socket) {
+            is_confirmed = session::confirm_stop(client, json)?;
+        }
+    }
     match service.kind {
+        // The init script asks too, but only in an ssh terminal.
+        Kind::Procd if is_confirmed => {
+            service.run(&["env", "SSH_TTY=", INIT_SCRIPT, "down"], io::stderr().as_fd())?;
+        }
         Kind::Procd => service.run(&[INIT_SCRIPT, "down"], io::stderr().as_fd())?,
         Kind::System | Kind::User => service.systemctl("disable").and_then(|()| service.systemctl("stop"))?,
         Kind::None => {}
@@ -239,7 +258,16 @@ impl Setup {
                 )));
             }
         }
-        let setup = Setup { args, service };
+        let relay = match &args.relay_members {
+            Some(word) if features::FAMILY_RELAY.is_built => RelayAddresses::parse(word)?,
+            _ => RelayAddresses::default(),
+        };
+        if args.relay_members.is_some() && service.kind == Kind::Procd {
+            return Err(CtlError::Usage(
+                "on OpenWrt, set 'mode' to 'relay' in /etc/config/warren instead".into(),
+            ));
+        }
+        let setup = Setup { args, service, relay };
         // The values may come from somebody else's invitation, and must not inject a line into the file.
         if let Some((name, value)) = setup
             .option_pairs()
@@ -282,6 +310,9 @@ impl Setup {
             mainline_node: mainline_node.clone(),
             tag: tag.clone(),
             state_dir: state_dir.clone(),
+            relay_members: self.args.relay_members.is_some(),
+            listen: self.relay.listen.clone(),
+            external: self.relay.external.clone(),
             ..NodeOptions::default()
         }
     }
@@ -294,6 +325,8 @@ impl Setup {
             ("bootstrap", bootstrap),
             ("mainline-node", mainline_node),
             ("tag", tag),
+            ("listen", &self.relay.listen),
+            ("external", &self.relay.external),
             ("state-dir", state_dir.as_slice()),
         ];
         lists
@@ -479,6 +512,9 @@ impl Setup {
         if !has(&["public-rooms", "room", "room-file", "mqtt", "plain"]) {
             lines.push("no-public-rooms".into());
         }
+        if self.args.relay_members.is_some() && !stored.is_family_relay() {
+            lines.push("relay-members".into());
+        }
         for (name, value) in self.option_pairs() {
             let is_in_effect = match name {
                 // A `nick` line is added only to replace another nickname in the file. Without such a line
@@ -487,6 +523,13 @@ impl Setup {
                 "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
                 "mainline-node" => options.mainline_node.iter().any(|node| node == value),
                 "tag" => options.tag.iter().any(|tag| tag.eq_ignore_ascii_case(value)),
+                "listen" if features::FAMILY_RELAY.is_built => {
+                    self.relay.is_port_among(&stored.listen)
+                        || (options.no_ipv6 && value.starts_with("/ip6/"))
+                }
+                "external" if features::FAMILY_RELAY.is_built => {
+                    stored.external.iter().any(|addr| addr.to_string() == value)
+                }
                 // The remaining option is `state-dir`. It may be added only while the user has no node yet.
                 _ if stored.kept == Some(Kept::in_dir(value.as_ref())) => true,
                 _ if options.state_dir.is_none()
@@ -534,12 +577,20 @@ impl Setup {
         &self,
         client: &mut ControlClient,
         status: &JsonValue,
+        config: Option<&Config>,
         is_invited: bool,
     ) -> Result<(), CtlError> {
         if self.args.mainline {
             client.ask(&Object::command("mainline").text("state", "on"))?;
         }
-        if has_named_peers(status) {
+        if let Some(host) = &self.args.relay_members {
+            let port = self.relay.port;
+            return self.report_progress(&format!(
+                "it relays for its members and contacts if TCP and UDP port {port} lead here; give their 'warren up' \
+                 the option --bootstrap {host}"
+            ));
+        }
+        if has_named_peers(status) || config.is_some_and(Config::is_family_relay) {
             return Ok(());
         }
         let prompt = if is_invited || self.args.json {
