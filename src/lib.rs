@@ -119,9 +119,9 @@
 //!
 //! # Cargo features
 //!
-//! All features are on by default. Without them, a node has public rooms over TCP. Private rooms need `private`, direct
-//! messages `mail`, and streams `control`; without its feature, a call returns an error.
-//! `quic`, `dns`, `mdns`, `kad`, `stun`, `portmap` and `autonat` find and reach peers.
+//! All features are on by default. With only `rooms`, a node has public rooms over TCP. Private rooms need `private`, direct
+//! messages `mail`, and streams `control`; without its feature, a call returns an error. `kad`, `quic`, `dns`, `mdns`, `stun`,
+//! `portmap` and `autonat` find and reach peers. The last six do not turn `rooms` on.
 //!
 //! # More
 //!
