@@ -138,7 +138,7 @@ fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
     }
     list_options(&mut text, grammar, is_full_help);
     list_commands(&mut text, &commands, is_full_help);
-    if is_program {
+    if is_program && features::ROOMS.is_built {
         if features::CONTROL.is_built {
             text += WAYS_TO_SEND;
         }

@@ -62,20 +62,22 @@ pub(super) enum Kind {
 }
 
 pub(super) struct Service {
-    pub(super) kind: Kind,
+    kind: Kind,
     /// The function that starts a child process.
     spawn: Spawn,
 }
 
 impl Service {
     /// Detects which kind of service this user can have on this machine.
-    pub(super) fn find(spawn: Spawn) -> Self {
+    pub(super) fn find(spawn: Spawn) -> Result<Self, CtlError> {
         let exists = |path| Path::new(path).exists();
         // A node that root has set up as a user's service stays in use beside the service of `install.sh`.
         let has_own_node = || UserDirs::of_process().is_some_and(|dirs| dirs.config_file().exists());
         let is_installed_for_system = || exists(PACKAGED_PROGRAM) || (exists(LOCAL_UNIT) && !has_own_node());
         let kind = if exists("/sbin/procd") && exists(INIT_SCRIPT) {
             Kind::Procd
+        } else if !features::ROOMS.is_built {
+            return Err(needs_package());
         } else if !exists("/run/systemd/system") {
             Kind::None
         } else if geteuid().is_root() && exists(SYSTEM_FILE) && is_installed_for_system() {
@@ -83,19 +85,25 @@ impl Service {
         } else {
             Kind::User
         };
-        Service { kind, spawn }
+        Ok(Service { kind, spawn })
+    }
+
+    /// Inlined so that a build without rooms links no code for systemd.
+    #[inline(always)]
+    pub(super) fn kind(&self) -> Kind {
+        if features::ROOMS.is_built { self.kind } else { Kind::Procd }
     }
 
     /// Returns how the user invokes warren for this service.
     pub(super) fn command(&self) -> &'static str {
-        if self.kind == Kind::System { "sudo warren" } else { "warren" }
+        if self.kind() == Kind::System { "sudo warren" } else { "warren" }
     }
 
     /// Fails if sudo, or the lack of it, would create a second node beside the one that the user has.
     pub(super) fn check_owner(&self, config: &Config) -> Result<(), CtlError> {
         // Index 0 of `SERVICE_STATE_DIRS` and of `SERVICE_SOCKETS` is for the system-wide systemd service,
         // and index 1 is for OpenWrt.
-        match self.kind {
+        match self.kind() {
             Kind::Procd => Ok(()),
             Kind::System if Path::new(SERVICE_STATE_DIRS[0]).join("identity.key").exists() => Ok(()),
             Kind::System => other_node::check_sudo(),
@@ -103,7 +111,7 @@ impl Service {
                 // `Moved` means that the service keeps its key in another directory than this shell would
                 // use. That is no error here: `down` stops the service wherever its files are, and `up`
                 // checks the directories later, in `user_unit`.
-                Err(OtherNode::Moved(_)) if self.kind == Kind::User => Ok(()),
+                Err(OtherNode::Moved(_)) if self.kind() == Kind::User => Ok(()),
                 checked => checked,
             },
         }
@@ -113,7 +121,7 @@ impl Service {
     /// Changes to the service's working directory, so that relative paths in the configuration mean the same
     /// files here.
     pub(super) fn enter_directory(&self) {
-        let dir = match self.kind {
+        let dir = match self.kind() {
             Kind::System => Some("/".into()),
             Kind::User => env::home_dir(),
             Kind::Procd | Kind::None => None,
@@ -126,12 +134,12 @@ impl Service {
 
     /// Whether this is a user's service, and the system service is running too.
     pub(super) fn is_beside_system(&self) -> bool {
-        self.kind == Kind::User && Path::new(SERVICE_SOCKETS[0]).exists()
+        self.kind() == Kind::User && Path::new(SERVICE_SOCKETS[0]).exists()
     }
 
     /// Returns the path of the configuration file. It does not apply under procd.
     pub(super) fn file(&self) -> Result<PathBuf, CtlError> {
-        let file = if self.kind == Kind::System { Some(SYSTEM_FILE.into()) } else { user_file_path() };
+        let file = if self.kind() == Kind::System { Some(SYSTEM_FILE.into()) } else { user_file_path() };
         file.ok_or_else(|| {
             CtlError::Failed(
                 "there is no place for the configuration; set $HOME, and use the full build".into(),
@@ -141,7 +149,7 @@ impl Service {
 
     /// Returns the path of the service's control socket.
     pub(super) fn socket(&self) -> Option<PathBuf> {
-        match self.kind {
+        match self.kind() {
             Kind::System => Some(SERVICE_SOCKETS[0].into()),
             Kind::Procd => Some(SERVICE_SOCKETS[1].into()),
             Kind::User => Some((runtime_dir() + "/warren/control").into()),
@@ -152,9 +160,7 @@ impl Service {
     /// Prepares the installation of a user's unit, and checks that the unit can run the node with the
     /// directories that this shell's environment selects. Returns `None` for the other kinds of service.
     pub(super) fn user_unit(&self) -> Result<Option<Installation>, CtlError> {
-        // A build without the feature `history` does not read a user's configuration, so `up` has already
-        // failed in such a build.
-        if !features::HISTORY.is_built || self.kind != Kind::User {
+        if self.kind() != Kind::User {
             return Ok(None);
         }
         self.linger();
@@ -177,14 +183,14 @@ impl Service {
     /// Warns if the system service runs another program than this one, which may be of another version.
     pub(super) fn warn_of_other_program(&self) {
         let program = if Path::new(LOCAL_UNIT).exists() { LOCAL_PROGRAM } else { PACKAGED_PROGRAM };
-        if self.kind == Kind::System && fs::canonicalize(program).ok() != env::current_exe().ok() {
+        if self.kind() == Kind::System && fs::canonicalize(program).ok() != env::current_exe().ok() {
             print_error(&format!("the machine's service runs '{program}', and not this program"));
         }
     }
 
     /// Returns whether the running system service has options that a new start would not give it.
     pub(super) fn is_outdated(&self) -> Result<bool, CtlError> {
-        if self.kind != Kind::System {
+        if self.kind() != Kind::System {
             return Ok(false);
         }
         let pid = self.query(&["show", "--value", "--property=MainPID", "warren.service"])?;
@@ -226,7 +232,7 @@ impl Service {
     }
 
     fn systemctl_with<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {
-        let scope = if self.kind == Kind::User { "--user" } else { "--system" };
+        let scope = if self.kind() == Kind::User { "--user" } else { "--system" };
         [&["systemctl", scope, "--quiet", "--no-ask-password"], arguments].concat()
     }
 
@@ -292,6 +298,12 @@ fn options_in(variables: &str) -> String {
     let joined = variables.replace("\\\n", "");
     let value = joined.lines().filter_map(|line| line.trim().strip_prefix("WARREN_OPTIONS=")).next_back();
     value.unwrap_or_default().trim().replace(['"', '\'', '\\'], "")
+}
+
+pub(super) fn needs_package() -> CtlError {
+    CtlError::Failed(
+        "this build can do that only as OpenWrt's package; use 'warren run', or the full build".into(),
+    )
 }
 
 pub(super) fn cannot_write(path: &Path, why: io::Error) -> CtlError {

@@ -29,7 +29,7 @@ use super::{
     CtlError, Spawn, address,
     client::ControlClient,
     limits, mainline, orders, pair_running_node, print_json, print_progress,
-    service::{INIT_SCRIPT, Kind, Service, cannot_write, poll_until},
+    service::{INIT_SCRIPT, Kind, Service, cannot_write, needs_package, poll_until},
     session,
     sockets::{self, socket_for_state_dir},
     version::Release,
@@ -93,15 +93,19 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         args.bootstrap.extend(relays(invitation));
     }
     let setup = Setup::new(args, spawn)?;
-    // Under procd, the options are in OpenWrt's UCI, which only the init script reads and writes.
-    let config =
-        if setup.service.kind == Kind::Procd { None } else { Some(setup.config_with(setup.options())?) };
+    // Under procd, the options are in OpenWrt's UCI, which only the init script reads and writes. Any other
+    // service needs the option `remember`, which comes with the history.
+    let config = match setup.service.kind() {
+        Kind::Procd => None,
+        _ if !features::HISTORY.is_built => return Err(needs_package()),
+        _ => Some(setup.config_with(setup.options())?),
+    };
     let socket = match &config {
         Some(config) => setup.configure_and_start(config)?,
         None => setup.start_under_procd()?,
     };
     let is_listening = &mut || UnixStream::connect(&socket).is_ok();
-    let temporary = if setup.service.kind == Kind::None && !is_listening() {
+    let temporary = if config.is_some() && setup.service.kind() == Kind::None && !is_listening() {
         Some(TemporaryNode::start(spawn, &socket)?)
     } else {
         None
@@ -139,7 +143,7 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
             socket.display()
         ));
     }
-    setup.report_progress(match (setup.service.kind, &temporary) {
+    setup.report_progress(match (setup.service.kind(), &temporary) {
         (Kind::None, None) => "no service manager runs here; the node runs, and needs this at each boot: warren run --no-stdin &",
         (Kind::None, _) => "no service manager runs here; run this now and at each boot: warren run --no-stdin &",
         (Kind::System, _) => "the machine's service runs, also after a reboot; its commands need sudo, as 'sudo warren status'",
@@ -166,7 +170,7 @@ pub(crate) fn down(Down { yes, state_dir, json }: Down, spawn: Spawn) -> Result<
     let service = &setup.service;
     // Refuse if `--state-dir` names other state files (`kept`) than those of the user's service.
     if let Some(dir) = &setup.args.state_dir
-        && service.kind == Kind::User
+        && service.kind() == Kind::User
         && setup.config_with(NodeOptions::default())?.kept != setup.config_with(setup.options())?.kept
     {
         return Err(CtlError::Failed(format!(
@@ -179,7 +183,7 @@ pub(crate) fn down(Down { yes, state_dir, json }: Down, spawn: Spawn) -> Result<
             is_confirmed = session::confirm_stop(client, json)?;
         }
     }
-    match service.kind {
+    match service.kind() {
         // The init script asks too, but only in an ssh terminal.
         Kind::Procd if is_confirmed => {
             service.run(&["env", "SSH_TTY=", INIT_SCRIPT, "down"], io::stderr().as_fd())?;
@@ -215,6 +219,9 @@ fn read_invitation(words: &[String]) -> Result<Option<Invitation>, CtlError> {
             _ => Ok(None),
         };
     }
+    if !features::ROOMS.is_built {
+        return Err(CtlError::Usage(format!("this warren was built without {}", features::ROOMS.noun)));
+    }
     match text.parse()? {
         Invitation { room, secret: None, .. } => Err(CtlError::Usage(format!(
             "the invitation to '{room}' has no key, and 'warren up' joins no public room; copy all of it, or ask for one from 'warren invite --private'"
@@ -246,13 +253,13 @@ fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
 
 impl Setup {
     fn new(mut args: Up, spawn: Spawn) -> Result<Self, CtlError> {
-        let service = Service::find(spawn);
+        let service = Service::find(spawn)?;
         for word in &mut args.bootstrap {
             *word = address(word.clone())?.to_string();
         }
         if let Some(dir) = &mut args.state_dir {
             *dir = os_text::encode(path::absolute(os_text::decode(&*dir)).unwrap_or_default());
-            if matches!(service.kind, Kind::Procd | Kind::System) {
+            if matches!(service.kind(), Kind::Procd | Kind::System) {
                 return Err(CtlError::Usage(format!(
                     "the package's service has its own state directory; leave out --state-dir '{dir}'"
                 )));
@@ -262,7 +269,7 @@ impl Setup {
             Some(word) if features::FAMILY_RELAY.is_built => RelayAddresses::parse(word)?,
             _ => RelayAddresses::default(),
         };
-        if args.relay_members.is_some() && service.kind == Kind::Procd {
+        if args.relay_members.is_some() && service.kind() == Kind::Procd {
             return Err(CtlError::Usage(
                 "on OpenWrt, set 'mode' to 'relay' in /etc/config/warren instead".into(),
             ));
@@ -288,10 +295,10 @@ impl Setup {
     /// command line alone.
     fn check_owner(&self, given: Config) -> Result<(), CtlError> {
         let service = &self.service;
-        if service.kind != Kind::Procd {
+        if service.kind() != Kind::Procd {
             // `sudo` may have been used by mistake, and `--state-dir` shows that it was meant. That does not
             // hold on a machine with a service manager, so the options are ignored there.
-            let options = if service.kind == Kind::None { self.options() } else { NodeOptions::default() };
+            let options = if service.kind() == Kind::None { self.options() } else { NodeOptions::default() };
             // Ignore an invalid file: `down` has to work despite it, and `up` reports it later.
             service.check_owner(&self.config_with(options).unwrap_or(given))?;
         }
@@ -338,7 +345,7 @@ impl Setup {
     /// Returns the configuration from the service's file, combined with `options`.
     fn config_with(&self, mut options: NodeOptions) -> Result<Config, CtlError> {
         let file = self.service.file()?;
-        if self.service.kind == Kind::System {
+        if self.service.kind() == Kind::System {
             // The unit passes this option. The contacts that the file refers to are in that directory.
             options.state_dir = Some(SERVICE_STATE_DIRS[0].into());
         }
@@ -352,7 +359,7 @@ impl Setup {
             ControlSocket::At(path) => Some(path.clone()),
             // The option `control` is given but names no path, so it is `off`.
             _ if options.control.is_some() => None,
-            _ if self.service.kind != Kind::None => self.service.socket(),
+            _ if self.service.kind() != Kind::None => self.service.socket(),
             ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
             _ => config.kept.as_ref().map(|kept| {
                 options
@@ -371,12 +378,12 @@ impl Setup {
 
     /// Returns the control sockets at which the service's node may listen, if it was started by hand.
     fn sockets_of_node(&self) -> Result<Vec<PathBuf>, CtlError> {
-        if self.service.kind == Kind::None {
+        if self.service.kind() == Kind::None {
             return Ok(vec![self.socket(&self.config_with(self.options())?)?]);
         }
         let mut sockets = Vec::from_iter(self.service.socket());
         // The service has to be stopped even if its file is invalid.
-        if self.service.kind != Kind::Procd
+        if self.service.kind() != Kind::Procd
             && let Ok(config) = self.config_with(self.options())
         {
             if let ControlSocket::At(path) = &config.control {
@@ -422,13 +429,13 @@ impl Setup {
             self.report_progress(&format!("wrote {}", path.display()))?;
         }
         service.warn_of_other_program();
-        if service.kind != Kind::None {
+        if service.kind() != Kind::None {
             service.systemctl("enable")?;
         }
         match ControlClient::connect(socket.clone()) {
             Ok(client) => self.update(client, config, !written.is_empty())?,
             // The service may still be running, at a socket that the file no longer names.
-            Err(_) if service.kind != Kind::None => service.systemctl("restart")?,
+            Err(_) if service.kind() != Kind::None => service.systemctl("restart")?,
             Err(_) => {}
         }
         Ok(socket)
@@ -437,11 +444,11 @@ impl Setup {
     /// Applies the configuration to the running node. Restarts the node only if a reload is not enough.
     fn update(&self, mut client: ControlClient, config: &Config, has_new_unit: bool) -> Result<(), CtlError> {
         let service = &self.service;
-        let has_manager = service.kind != Kind::None;
+        let has_manager = service.kind() != Kind::None;
         let status = client.ask(&Object::command("status"))?.value;
         let has_wrong_key = || {
             check_identity(&status).is_err()
-                || (service.kind != Kind::System && changes::has_other_key(&status, config))
+                || (service.kind() != Kind::System && changes::has_other_key(&status, config))
         };
         let is_unsupported = matches!(client.require(Release::Previous), Err(CtlError::OldNode));
         let needs_restart = if has_new_unit || is_unsupported || has_wrong_key() {
@@ -455,7 +462,7 @@ impl Setup {
         match outcome {
             Reload::Unchanged => {}
             Reload::Applied(options) => {
-                if service.kind == Kind::System {
+                if service.kind() == Kind::System {
                     // Only the unit's own reload command can create the directory for received files.
                     service.systemctl("reload")?;
                 }
@@ -484,10 +491,10 @@ impl Setup {
     /// Fails unless the answering node has the key that this command configured. The system service is
     /// exempt, since its key cannot be moved by mistake.
     fn check_key(&self, status: &JsonValue, config: &Config, socket: &Path) -> Result<(), CtlError> {
-        if self.service.kind == Kind::System || !changes::has_other_key(status, config) {
+        if self.service.kind() == Kind::System || !changes::has_other_key(status, config) {
             return Ok(());
         }
-        let remedy = match self.service.kind {
+        let remedy = match self.service.kind() {
             Kind::User => "end that node, or correct the unit that 'systemctl --user cat warren' shows",
             _ => "end that node",
         };
@@ -616,13 +623,14 @@ impl Setup {
         let control = Some(socket);
         let json = self.args.json;
         let code = self.args.invitation.clone();
+        let invitation = if features::ROOMS.is_built { invitation } else { None };
         let Some(invitation) = invitation else {
             if !code.is_empty() {
                 let before = client.ask(&Object::command("whoami"))?.value;
                 pair_running_node(&Pair { control, json, code, ..Pair::default() })?;
                 let after = client.ask(&Object::command("whoami"))?.value;
                 for room in after.texts("rooms") {
-                    if !before.texts("rooms").contains(&room) {
+                    if features::ROOMS.is_built && !before.texts("rooms").contains(&room) {
                         await_listing(client, room);
                     }
                 }

@@ -5,7 +5,8 @@
 
 use std::{
     path::PathBuf,
-    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    sync::{Arc, Weak},
+    thread,
     time::Duration,
 };
 
@@ -23,8 +24,8 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(30 * 60);
 
 /// Reports throttling until it is dropped.
 pub(in crate::app::frontend) struct ThrottlingWatch {
-    /// Closing this channel stops the thread.
-    _running: Sender<()>,
+    /// The thread stops after its pause once this is dropped.
+    _running: Arc<()>,
 }
 
 /// The state of the thread.
@@ -44,27 +45,30 @@ impl ThrottlingWatch {
         name: &str,
         print: fn(&str),
     ) -> Self {
-        let (running, stopped) = mpsc::channel();
+        let running = Arc::new(());
         // A node in this process has no socket, and logs its fault to the same terminal.
         if let Some(socket) = socket {
             let watcher = Watcher { socket, peer, name: name.into(), print };
+            let running = Arc::downgrade(&running);
             // Without a thread, the command runs without the report.
-            let _ = on_thread::detach(move || watcher.run(&stopped));
+            let _ = on_thread::detach(move || watcher.run(&running));
         }
         ThrottlingWatch { _running: running }
     }
 }
 
 impl Watcher {
-    fn run(mut self, stopped: &Receiver<()>) {
+    fn run(mut self, running: &Weak<()>) {
         let mut pause = PAUSES.first;
-        while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+        thread::sleep(pause);
+        while running.strong_count() > 0 {
             pause = PAUSES.after(pause);
             // The node may be restarting, or have too many clients.
             if let Ok(Some(why)) = self.ask() {
                 (self.print)(&format!("the connection to {} is slow: {why}", self.name));
                 pause = REPEAT_PAUSE;
             }
+            thread::sleep(pause);
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn restart(Restart { state_dir, json }: Restart, spawn: Spawn) -> Res
     let setup = find_service(state_dir, spawn, "end the node with 'warren quit', and run it again")?;
     let service = &setup.service;
     let warren = service.command();
-    let socket = if service.kind == Kind::Procd {
+    let socket = if service.kind() == Kind::Procd {
         service.socket().unwrap_or_default()
     } else {
         // A restart would also start a unit that was never set up, whose node would join the public lobby.
@@ -51,7 +51,7 @@ pub(crate) fn restart(Restart { state_dir, json }: Restart, spawn: Spawn) -> Res
     };
     let wait = waiting(&"the node to start");
     let began = Instant::now();
-    let restarted = match service.kind {
+    let restarted = match service.kind() {
         Kind::Procd => service.run(&[INIT_SCRIPT, "restart"], io::stderr().as_fd()),
         _ => service.systemctl("restart"),
     };
@@ -65,7 +65,7 @@ pub(crate) fn restart(Restart { state_dir, json }: Restart, spawn: Spawn) -> Res
     drop(wait);
     match uptime {
         None => {
-            let words = log_command(service.kind, FAILURE_LOG_LINES, false);
+            let words = log_command(service.kind(), FAILURE_LOG_LINES, false);
             // The error below is reported even if the log cannot be read.
             let _ = service.run(&Vec::from_iter(words.iter().map(String::as_str)), io::stderr().as_fd());
             Err(CtlError::Failed(format!(
@@ -87,14 +87,14 @@ pub(crate) fn logs_command(args: Logs, spawn: Spawn) -> Result<Vec<String>, CtlE
         None => LOG_LINES,
     };
     let setup = find_service(args.state_dir, spawn, "the node logs to the standard error of 'warren run'")?;
-    Ok(log_command(setup.service.kind, lines, args.follow))
+    Ok(log_command(setup.service.kind(), lines, args.follow))
 }
 
 /// Finds the service. Fails with the advice `otherwise` if there is no service manager, or if `state_dir`
 /// belongs to another node than the service's.
 fn find_service(state_dir: Option<String>, spawn: Spawn, otherwise: &str) -> Result<Setup, CtlError> {
     let setup = Setup::new(Up { state_dir, ..Up::default() }, spawn)?;
-    if setup.service.kind == Kind::None {
+    if setup.service.kind() == Kind::None {
         return Err(CtlError::Failed(format!("no service manager runs here; {otherwise}")));
     }
     if let Some(dir) = &setup.args.state_dir
@@ -107,7 +107,7 @@ fn find_service(state_dir: Option<String>, spawn: Spawn, otherwise: &str) -> Res
 
 /// Whether the service manager has a running process for the service.
 fn is_running(service: &Service) -> bool {
-    match service.kind {
+    match service.kind() {
         Kind::Procd => service.run(&[INIT_SCRIPT, "running"], io::stderr().as_fd()).is_ok(),
         _ => service.systemctl("is-active").is_ok(),
     }

@@ -16,6 +16,9 @@ use crate::{
 pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Result<Vec<String>, CtlError> {
     let me = client.ask(&Object::command("whoami"))?.value;
     let nick = me.text("nick");
+    if !features::ROOMS.is_built {
+        return Ok(vec![format!("this node is called {nick}")]);
+    }
     let mut lines = Vec::new();
     let mut uses_nick = me.texts("rooms").is_empty();
     for room in me.texts("rooms") {
