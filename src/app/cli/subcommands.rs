@@ -178,9 +178,11 @@ arguments! {
     short: bool = switch();
 }
 
-/// The feature that `backup` and `restore` need: `CONTROL`, but called "backups" in messages to the user.
-const BACKUPS: features::Feature =
-    features::Feature { is_built: features::HAS_BACKUPS, noun: "backups", ..features::CONTROL };
+/// The feature that `backup` and `restore` need: `ROOM_CONTROL`, but called "backups" in messages to the user.
+const BACKUPS: features::Feature = features::Feature {
+    noun: "backups, which the builds 'router' and 'full' have",
+    ..features::ROOM_CONTROL
+};
 
 arguments! {
     /// Write a backup of a node. The node may be running. The backup has its key, rooms, contacts, messages and received files,
@@ -267,7 +269,7 @@ node_arguments! {
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
     /// command runs one until it ends, except in a private room or with --queue. The exit code is 4 if all messages were
     /// sent, but some may not have arrived.
-    struct Publish = subcommand("pub").in_group(Group::Scripts).needs(features::CONTROL);
+    struct Publish = subcommand("pub").in_group(Group::Scripts).needs(features::ROOM_CONTROL);
 
     /// room to send to, if its name has a slash; then all arguments are the text
     room: Option<String> = value("name");
@@ -314,7 +316,7 @@ node_arguments! {
     /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
     /// long as it takes, except in a private room.
-    struct Subscribe = subcommand("sub").in_group(Group::Scripts).needs(features::CONTROL);
+    struct Subscribe = subcommand("sub").in_group(Group::Scripts).needs(features::ROOM_CONTROL);
 
     /// room whose messages to print, if its name has a slash
     room: Option<String> = value("name");
@@ -368,7 +370,7 @@ node_arguments! {
 
 node_arguments! {
     /// Print an invitation to a room. Others paste it into a chat, or give that of a private room to 'warren up'.
-    struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::CONTROL);
+    struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::ROOM_CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch().everyday();
@@ -425,10 +427,10 @@ node_arguments! {
     allow: Vec<String> = value("permission").everyday();
 
     /// also admit it to this private room, which is made if there is none of that name
-    room: Option<String> = value("name").everyday();
+    room: Option<String> = value("name").needs(features::ROOMS).everyday();
 
     /// its name in that room, as ada or ada/phone
-    r#as: Option<String> = value("name").everyday();
+    r#as: Option<String> = value("name").needs(features::ROOMS).everyday();
 
     /// print JSON
     json: bool = switch();
@@ -453,7 +455,7 @@ node_arguments! {
 
 node_arguments! {
     /// Print an HTML file with which a browser joins a room. It connects to the node that runs on this machine.
-    struct Page = subcommand("page").in_group(Group::Rooms).needs(features::CONTROL);
+    struct Page = subcommand("page").in_group(Group::Rooms).needs(features::ROOM_CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch();
@@ -524,7 +526,7 @@ node_arguments! {
 node_arguments! {
     /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
     /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
-    struct Serve = subcommand("serve").in_group(Group::Scripts).needs(features::CONTROL);
+    struct Serve = subcommand("serve").in_group(Group::Scripts).needs(features::REQUESTS);
 
     /// contact or peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated
     from: Vec<String> = value("peer");
@@ -547,7 +549,7 @@ node_arguments! {
 node_arguments! {
     /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
     /// Except with --all or --any, this command runs a node if needed.
-    struct Ask = subcommand("ask").in_group(Group::Scripts).needs(features::CONTROL);
+    struct Ask = subcommand("ask").in_group(Group::Scripts).needs(features::REQUESTS);
 
     /// ask every device of the fleet; give only the name of the service then
     all: bool = switch().everyday();
