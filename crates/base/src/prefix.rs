@@ -61,6 +61,11 @@ impl Prefix {
         ip.is_ipv4() == self.ip.is_ipv4() && Self::of(ip, self.len) == *self
     }
 
+    /// Whether all addresses of `other` are in this network.
+    pub fn includes(&self, other: &Prefix) -> bool {
+        self.len <= other.len && self.contains(other.ip)
+    }
+
     /// Whether `ip` is the network address or the broadcast address, which no machine has. Only networks of more than
     /// two IPv4 addresses have these (RFC 3021).
     pub fn is_network_or_broadcast(&self, ip: IpAddr) -> bool {

@@ -11,11 +11,12 @@
 //! - The section on mDNS in [`limits`] limits the cost of a flood.
 //!
 //! The module `message` parses and writes datagrams, `core` is the state machine without I/O, `socket` makes
-//! the system calls, and [`Behaviour`] drives them.
+//! the system calls, and [`Behaviour`] drives them. [`lookup`] finds the addresses of other devices by name.
 
 mod core;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub mod lookup;
 mod message;
 mod socket;
 

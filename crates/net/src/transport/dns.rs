@@ -44,7 +44,7 @@ use libp2p::{
     Multiaddr,
     core::transport::{DialOpts, ListenerId, TransportError, TransportEvent},
 };
-use warren_base::mutex::Mutex;
+use warren_base::{mutex::Mutex, on_thread};
 
 pub use self::error::{Error, LookupError, ServerError};
 pub(crate) use self::for_node::for_node;
@@ -83,6 +83,11 @@ impl Default for Config {
 /// The error quotes the name that cannot be looked up, and gives the reason.
 pub async fn addresses(name: &str, config: Config) -> Result<Vec<IpAddr>, LookupError> {
     Resolver::new(config).addresses(name, resolver::Family::Any).await
+}
+
+/// Returns the domains of the last `search` or `domain` line of `resolv.conf`, as they are written there.
+pub async fn search_domains(config: Config) -> Vec<String> {
+    on_thread::run(move || system::ResolvConf::load(&config.resolv_conf).search).await.unwrap_or_default()
 }
 
 /// Returns the addresses of a host in one IP family, using this machine's settings. The list is empty if the

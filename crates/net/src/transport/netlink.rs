@@ -17,6 +17,8 @@ pub(crate) mod uplinks;
 mod values;
 pub(crate) mod without;
 
+#[cfg(feature = "mdns")]
+pub(crate) use self::addresses::assignments;
 pub use self::addresses::local_networks;
 pub(crate) use self::links::{LinkUse, link_uses};
 pub(crate) use self::{

@@ -1,6 +1,6 @@
 //! Reads this machine's DNS settings: `resolv.conf` and the hosts file.
 //!
-//! The resolver loads them for each lookup. Only [`files`] and [`Settings::load`] touch the file system; the
+//! The resolver loads them for each lookup. Only [`files`] and the functions `load` touch the file system; the
 //! parsers work on text.
 
 use std::{
@@ -32,12 +32,7 @@ impl Settings {
     pub(super) fn load(resolv_conf: &Path, hosts_file: &Path, name: &str) -> Self {
         let addresses =
             read(hosts_file, |file| hosts(BufReader::new(file.take(limits::DNS_HOSTS_BYTES)), name));
-        let text = read(resolv_conf, |file| {
-            let mut text = Vec::new();
-            file.take(limits::DNS_RESOLV_CONF_BYTES).read_to_end(&mut text)?;
-            Ok(text)
-        });
-        Settings { resolv_conf: ResolvConf::parse(&String::from_utf8_lossy(&text)), addresses }
+        Settings { resolv_conf: ResolvConf::load(resolv_conf), addresses }
     }
 }
 
@@ -74,12 +69,22 @@ pub(super) struct ResolvConf {
     /// How often each server is asked.
     pub(super) tries: u32,
     /// The domains that complete a name, from the last `search` or `domain` line.
-    search: Vec<String>,
+    pub(super) search: Vec<String>,
     /// A name with at least this many dots is tried as it is before it is completed.
     ndots: u32,
 }
 
 impl ResolvConf {
+    /// Reads the file, which blocks.
+    pub(super) fn load(path: &Path) -> Self {
+        let text = read(path, |file| {
+            let mut text = Vec::new();
+            file.take(limits::DNS_RESOLV_CONF_BYTES).read_to_end(&mut text)?;
+            Ok(text)
+        });
+        Self::parse(&String::from_utf8_lossy(&text))
+    }
+
     /// Parses the file, and ignores what it does not understand, as C libraries do.
     pub(super) fn parse(text: &str) -> Self {
         let mut conf = ResolvConf {

@@ -19,6 +19,10 @@ pub async fn addresses(name: &str, _: Config) -> Result<Vec<IpAddr>, LookupError
     Err(LookupError(name.into()))
 }
 
+pub async fn search_domains(_: Config) -> Vec<String> {
+    Vec::new()
+}
+
 /// Finds no address. The real function looks a name up in one IP family, and its `bool` selects IPv6.
 pub(crate) async fn of_family(_: &str, _: bool) -> Vec<IpAddr> {
     Vec::new()
