@@ -230,8 +230,13 @@ fn check_node(
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mainline = MainlineConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
-    let tunnels =
-        TunnelConfig::new(&options.allow_forward, &options.operator, &options.allow_exec, &options.fleet)?;
+    let tunnels = TunnelConfig::new(
+        &options.allow_forward,
+        &options.operator,
+        &options.allow_exec,
+        &options.fleet,
+        &options.lan_domain,
+    )?;
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());

@@ -94,6 +94,8 @@ pub const SETTINGS: Target = Target(&[
     (settings::word, settings::words),
     #[cfg(feature = "dns")]
     (net::transport::dns::fuzzing::settings, net::transport::dns::fuzzing::files),
+    #[cfg(feature = "mdns")]
+    (net::discovery::mdns::fuzzing::host_answer, net::discovery::mdns::fuzzing::host_answers),
 ]);
 
 /// The files of the state directory.

@@ -297,6 +297,9 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if !config.has_output {
         stdio::discard_output().map_err(Fault::Stdio)?;
     }
+    if prelude.is_none() && !config.is_interactive {
+        logs::show_access();
+    }
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     if features::HAS_TUNNELS || features::RELAY_SERVER.is_built {

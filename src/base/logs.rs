@@ -4,11 +4,11 @@
 //! hidden. The logging macros are re-exported from `warren_base::logs`.
 
 use std::{
-    env, io,
+    env, fmt, io,
     os::fd::AsFd,
     sync::{
         PoisonError, RwLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -106,6 +106,22 @@ impl Drop for Redirected {
     }
 }
 
+/// The target of the lines about who may use this node, and who does.
+const ACCESS: &str = "warren::access";
+
+/// Whether those lines are shown without `-v`.
+static SHOWS_ACCESS: AtomicBool = AtomicBool::new(false);
+
+/// Logs a pairing, a change of permissions, a connection or a refusal.
+pub(crate) fn access(text: fmt::Arguments<'_>) {
+    write(Level::Info, &ACCESS, text);
+}
+
+/// Shows the lines of [`access`] without `-v`, from the next call of [`set`] on.
+pub(crate) fn show_access() {
+    SHOWS_ACCESS.store(true, Ordering::Relaxed);
+}
+
 /// Installs the logger, or replaces it.
 pub(crate) fn set(config: LogConfig) {
     let level = match config.verbosity {
@@ -115,7 +131,11 @@ pub(crate) fn set(config: LogConfig) {
         _ => LevelFilter::Trace,
     };
     let filter = env::var("RUST_LOG").unwrap_or_default();
-    let logger = Builder::new().filter_level(level).parse_filters(&filter).build();
+    let mut builder = Builder::new();
+    if SHOWS_ACCESS.load(Ordering::Relaxed) {
+        builder.filter_module(ACCESS, LevelFilter::Info);
+    }
+    let logger = builder.filter_level(level).parse_filters(&filter).build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.

@@ -295,6 +295,7 @@ impl Stream {
     fn failure_error(&self) -> Option<io::Error> {
         let (kind, why) = match self.failure.get()? {
             Reason::Denied => (io::ErrorKind::PermissionDenied, "the permission to use it has ended"),
+            Reason::Expired => (io::ErrorKind::PermissionDenied, "the permission to use it has expired"),
             Reason::TimedOut => (io::ErrorKind::TimedOut, "the peer was away or silent for too long"),
             _ => (io::ErrorKind::ConnectionReset, "one of the nodes has ended, or the peer has dropped it"),
         };
@@ -362,9 +363,11 @@ fn explain(reason: Reason) -> (ErrorKind, &'static str) {
         | Reason::Unreachable
         | Reason::UnknownName
         | Reason::ThisMachine
+        | Reason::ForeignName
         | Reason::Broadcast => {
             (ErrorKind::Denied, "it has no such service, or does not allow this node to use it")
         }
+        Reason::Expired => (ErrorKind::Denied, "this node's permission there has expired"),
         Reason::Busy => (ErrorKind::Limit, "there are too many streams; try again later"),
         Reason::TimedOut => (
             ErrorKind::Unreachable,

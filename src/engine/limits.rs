@@ -113,6 +113,9 @@ pub(crate) const TUNNEL_CALLS: usize = 16;
 /// Maximum length of the name of a service. An IPv6 address with port and protocol has 51 bytes.
 pub(crate) const SERVICE_NAME_BYTES: usize = 64;
 
+/// Maximum length of the name of a channel. It fits a host's name of 253 bytes, with a prefix and a port.
+pub(crate) const CHANNEL_NAME_BYTES: usize = 264;
+
 /// Maximum number of values of each option that grants a permission, and of grantees of a service. A grant
 /// takes about 150 bytes.
 pub(crate) const GRANTS: usize = 256;
@@ -174,7 +177,7 @@ pub(crate) const TUNNEL_PLACES: usize = 1280;
 /// descriptors are scarce.
 pub(crate) const SERVICE_CHANNELS: usize = 32;
 
-/// Maximum number of senders to one forwarded UDP port. The sender that was silent longest is evicted.
+/// Maximum number of senders to one forwarded UDP port. `ports/senders.rs` decides which one is evicted.
 pub(crate) const PORT_SENDERS: usize = 1024;
 
 // ---- monitoring ---------------------------------------------------------------------------------

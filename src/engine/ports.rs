@@ -4,6 +4,7 @@
 //! each TCP connection, and one for each sender of datagrams. Every channel needs file descriptors, so this
 //! module also manages the process's limit of open files.
 
+mod senders;
 mod udp;
 
 use std::{
@@ -13,7 +14,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use async_channel::Receiver;
@@ -22,7 +23,10 @@ use libp2p::PeerId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-use self::udp::{Origin, UdpPort};
+use self::{
+    senders::Sender,
+    udp::{Origin, UdpPort},
+};
 use crate::{
     base::{delay::Delay, descriptors::Caller, memory},
     engine::{
@@ -50,6 +54,13 @@ const PORT_BACKLOG: i32 = 4096;
 
 /// Size of the receive buffer requested for a forwarded UDP port. It holds a burst of a thousand queries.
 const PORT_QUEUE_BYTES: usize = 512 * 1024;
+
+/// Size of the queue of a flow, for datagrams that wait for its channel. The kernel doubles the size, which
+/// then is its default.
+const FLOW_QUEUE_BYTES: usize = 104 * 1024;
+
+/// Size of that queue for a sender that may be a stranger. It holds the first datagrams of a handshake.
+const SHORT_FLOW_QUEUE_BYTES: usize = 4 * 1024;
 
 /// The node's answers to a request for a channel. The receiver is closed when the channel has ended.
 type Answers = Receiver<Result<Answer, Refusal>>;
@@ -82,6 +93,7 @@ struct Client {
 /// A sender of datagrams, and one end of a socket pair. The sender's channel has the other end.
 struct Flow {
     origin: Origin,
+    sender: Sender,
     socket: PolledSocket,
 }
 
@@ -233,6 +245,7 @@ impl Listener {
                 while let Poll::Ready(Ok(length)) =
                     flow.socket.poll_read(cx, |socket| socket.as_ref().read(&mut udp.buffer))
                 {
+                    flow.sender.on_answer();
                     flow.origin.answer(self.socket.get_ref(), &udp.buffer[..length]);
                 }
             }
@@ -247,7 +260,7 @@ impl Listener {
     }
 
     /// Accepts a connection or a datagram, and returns the socket for a new channel. Returns `None` if the
-    /// sender already has a channel, or if no more TCP clients fit.
+    /// sender already has a channel, or if the client does not fit.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Socket>>> {
         if let Some(pause) = &mut self.pause {
             ready!(Pin::new(pause).poll(cx));
@@ -276,21 +289,34 @@ impl Listener {
         let is_from_sender =
             |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
         if let Some(at) = self.clients.iter().rposition(is_from_sender) {
-            let client = self.clients.remove(at);
-            if let Some(flow) = &client.flow {
+            let mut client = self.clients.remove(at);
+            if let Some(flow) = &mut client.flow {
+                if flow.sender.on_datagram() {
+                    // If this fails, the flow only loses more datagrams in a burst.
+                    let _ = flow.socket.get_ref().set_send_buffer_size(FLOW_QUEUE_BYTES);
+                }
                 udp.forward(length, flow.socket.get_ref());
             }
             self.clients.push(client);
             return Poll::Ready(Ok(None));
         }
-        if is_full(limits::PORT_SENDERS) {
-            // Evict the sender that has been silent longest.
-            self.clients.remove(0);
+        let sender = Sender::new(udp.origin.sender.ip(), Instant::now());
+        // Each client of a UDP port has a flow, so the two lists have the same indices.
+        let others =
+            Vec::from_iter(self.clients.iter().filter_map(|client| Some(&client.flow.as_ref()?.sender)));
+        let Some(admission) = sender.admit(&others, is_full(limits::PORT_SENDERS)) else {
+            return Poll::Ready(Ok(None));
+        };
+        if let Some(evicted) = admission.evicted {
+            self.clients.remove(evicted);
         }
         let (ours, theirs) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
+        if admission.has_short_queue {
+            ours.set_send_buffer_size(SHORT_FLOW_QUEUE_BYTES)?;
+        }
         let socket = PolledSocket::new(Arc::new(ours))?;
         udp.forward(length, socket.get_ref());
-        self.new_flow = Some(Flow { origin: udp.origin, socket });
+        self.new_flow = Some(Flow { origin: udp.origin, sender, socket });
         Poll::Ready(Ok(Some(theirs)))
     }
 }

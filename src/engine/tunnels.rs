@@ -12,10 +12,12 @@
 //! - `session`: the protocol and its wire format, without I/O.
 //! - `endpoint`: the socket of a channel.
 //! - `link`: the current stream of a tunnel, and the opening of the next one.
-//! - `permissions`: connects the channels that a peer may open. `lan` and `lookups` help with those into a subnet.
+//! - `permissions`: decides where a peer's channels may lead. `lan` and `lookups` help with subnets and names.
+//! - `access_log`: logs connections and refusals.
 //! - `gate`: delays new channels while memory is exhausted.
 //! - `forwards`: the ports that the configuration forwards.
 
+mod access_log;
 mod driver;
 pub(crate) mod endpoint;
 mod forwards;

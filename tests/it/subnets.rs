@@ -1,6 +1,8 @@
 //! Permissions for subnets and hosts, as `warren forward`, its SOCKS proxy and `warren wake` use them.
 
+mod names;
 mod network;
+mod strangers;
 
 use std::{
     io::{ErrorKind, Read, Write},
@@ -177,8 +179,6 @@ fn a_subnet_covers_all_ports_of_its_devices_by_address_and_by_local_name() {
     }
     home.assert_forward_is_refused("guest.lan:80");
     home.assert_forward_is_refused("192.168.9.20:80");
-    let public = home.laptop.run("forward --stdio router:rebind.example:80");
-    assert!(public.code != Some(0) && public.stdout.is_empty(), "{public:?}");
     home.assert_udp_reaches("192.168.1.30:53");
     home.assert_udp_reaches("[fd00:1::20]:53");
 }
@@ -214,7 +214,7 @@ fn hosts_ports_and_ranges_cover_nothing_else_in_the_command_and_in_the_option() 
 
 #[test]
 #[ignore = "needs root and iproute2"]
-fn a_permission_of_0_5_reaches_nothing_more() {
+fn a_permission_for_one_port_reaches_nothing_more() {
     let home = Home::start(&["80", "192.168.1.20:5000"]);
     serve(&home.router.host, 80);
     serve(&home.router.host, 81);
@@ -222,9 +222,9 @@ fn a_permission_of_0_5_reaches_nothing_more() {
     home.assert_reaches("192.168.1.20:5000", "192.168.1.20");
     let (_forward, addr) = home.forward("80");
     assert_eq!(read_address(&home.connect(&addr)), "127.0.0.1");
-    let others = ["192.168.1.20:80", "192.168.1.30:5000", "192.168.1.1:80", "127.0.0.2:80", "127.0.0.1:81"];
+    let others = ["192.168.1.20:80", "192.168.1.30:5000", "192.168.1.1:81", "127.0.0.2:80", "127.0.0.1:81"];
     home.assert_replies(NOT_ALLOWED, &others);
-    home.assert_replies(NOT_ALLOWED, &["router.lan:80", "nas.lan:80", "nas.example:5000"]);
+    home.assert_replies(NOT_ALLOWED, &["router.lan:81", "nas.lan:80", "nas.example:5000"]);
     for target in others {
         home.assert_forward_is_refused(target);
     }

@@ -156,6 +156,10 @@ options! {
     /// of a private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
     allow_forward: Vec<String> = value("rule").reloads().needs(features::FORWARD);
 
+    /// domain of this home, as home.example.net, whose names a peer's proxy may ask for besides local names and
+    /// those of this machine's search domain; may be repeated
+    lan_domain: Vec<String> = value("domain").reloads().needs(features::FORWARD);
+
     /// local port that leads to a port of a peer, as with `warren forward`: '2222 PEER:22' or '5000 PEER:nas.lan:5000', where PEER is a contact or
     /// a peer ID; may be repeated
     forward: Vec<String> = value("ports").reloads().needs(features::FORWARD);

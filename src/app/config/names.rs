@@ -80,9 +80,14 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
     }
     replace_names(&mut options, list);
     // Everything but the names was validated before.
-    config.tunnels =
-        TunnelConfig::new(&options.allow_forward, &options.operator, &options.allow_exec, &options.fleet)
-            .unwrap_or_default();
+    config.tunnels = TunnelConfig::new(
+        &options.allow_forward,
+        &options.operator,
+        &options.allow_exec,
+        &options.fleet,
+        &options.lan_domain,
+    )
+    .unwrap_or_default();
     config.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
     config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
     if let Ok(lists) = access::lists(&options.allow, &options.deny) {

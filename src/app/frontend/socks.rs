@@ -57,7 +57,11 @@ impl Code {
     /// Returns the code for a channel that could not be opened.
     pub(super) fn of(reason: Reason) -> Self {
         match reason {
-            Reason::Denied | Reason::ThisMachine | Reason::Broadcast => Code::NotAllowed,
+            Reason::Denied
+            | Reason::Expired
+            | Reason::ForeignName
+            | Reason::ThisMachine
+            | Reason::Broadcast => Code::NotAllowed,
             Reason::Refused => Code::Refused,
             Reason::Unreachable | Reason::UnknownName => Code::HostUnreachable,
             Reason::TimedOut | Reason::Lost => Code::NetworkUnreachable,

@@ -64,6 +64,7 @@ pub(super) fn configurations() -> Vec<Vec<u8>> {
         "bootstrap quic://192.0.2.7:4001\nlisten 4001\nlan 10.42.0.0/16\nstun-server a.example\nweb *:8080\n",
         "allow-forward 53/udp from room den\nforward 2222 PEER:22\naccept-files 100M from PEER to /srv\n",
         "port 4001\ncircuit-mib 8\ncircuit-minutes 2h\nallow-origin https://example.org\n",
+        "lan-domain *.Home.example.net.\n",
         "web 8080\nweb-host https://chat.example.org\n",
         "history /srv/history\nkeep-disk 2G\nsync lazy\nkeep forever\nmetered\n",
         &format!("den\n{INVITATION}\n"),
@@ -117,6 +118,8 @@ pub(super) fn words() -> Vec<Vec<u8>> {
         "PEER",
         "[::1]:53/udp",
         "10.0.0.0/8",
+        "/lan/nas.fritz.box:80",
+        "/dns/nas.example.net:22",
         "1.5 MB",
         "1h30m",
     ]));

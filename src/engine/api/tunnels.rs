@@ -140,4 +140,8 @@ pub(crate) enum Reason {
     ThisMachine = 8,
     /// The address is for broadcast or multicast.
     Broadcast = 9,
+    /// As `Denied`, for a name from a proxy's client that is in none of the home's domains.
+    ForeignName = 10,
+    /// As `Denied`, where the peer had a permission that has expired.
+    Expired = 11,
 }

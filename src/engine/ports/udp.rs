@@ -31,7 +31,7 @@ pub(super) struct UdpPort {
 /// The sender and the destination of a datagram, which together identify a client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Origin {
-    sender: SocketAddr,
+    pub(super) sender: SocketAddr,
     /// The local address to which the datagram was sent, if the socket has several.
     destination: Option<IpAddr>,
 }

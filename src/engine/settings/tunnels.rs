@@ -5,9 +5,17 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::{ConfigError, Grantee, at_most, grantee::rule_parts, lan_service::LanService, subnet::Subnet};
+use super::{
+    ConfigError, Grantee, at_most,
+    grantee::rule_parts,
+    lan_service::{LanService, host_name},
+    subnet::Subnet,
+};
 use crate::{
-    base::{features, model::spelling},
+    base::{
+        features,
+        model::{Nick, spelling},
+    },
     engine::limits,
 };
 
@@ -17,13 +25,22 @@ const EXEC: &str = "/exec";
 /// The prefix of a service's name in a call of `warren ask --any`.
 const ANY_PREFIX: &str = "/any/";
 
-/// The values of `--allow-forward`, `--operator`, `--allow-exec` and `--fleet`.
+/// Maximum number of values of `--lan-domain`. Each goes into the peers' proxy auto-configuration files.
+const LAN_DOMAINS: usize = 16;
+
+/// The values of `--allow-forward`, `--operator`, `--allow-exec`, `--fleet` and `--lan-domain`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TunnelConfig {
     /// The services of this node, each with the peers that may use it.
     pub grants: Vec<(Service, Grantee)>,
     /// The nodes that this node controls.
     pub fleet: Vec<Grantee>,
+    /// The domains that `--lan-domain` adds to those of the home.
+    pub domains: Vec<String>,
+    /// The stored permissions that have expired, so that a refusal can say so.
+    pub expired: Vec<(Service, Grantee)>,
+    /// The names of the contacts, for the log.
+    pub contacts: Vec<(PeerId, Nick)>,
 }
 
 /// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left
@@ -77,6 +94,7 @@ impl TunnelConfig {
         operator: &[String],
         allow_exec: &[String],
         fleet: &[String],
+        lan_domain: &[String],
     ) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
         // A build without tunnels has already rejected these options.
@@ -103,6 +121,11 @@ impl TunnelConfig {
             })?;
             parse_each("fleet", fleet, &mut |value| {
                 config.fleet.push(grantee(value)?);
+                Ok(())
+            })?;
+            at_most("lan-domain", lan_domain.len(), LAN_DOMAINS)?;
+            parse_each("lan-domain", lan_domain, &mut |value| {
+                config.domains.push(host_name(spelling::bare(value).trim_start_matches(['*', '.']))?);
                 Ok(())
             })?;
         }
@@ -144,11 +167,11 @@ impl ForwardRule {
 }
 
 impl ForwardEnds {
-    /// Parses the local port and the target, which is a port or a local name with a port. Both ends are UDP if
+    /// Parses the local port and the target, which is a port or a name with a port. Both ends are UDP if
     /// either is.
     pub(crate) fn parse(local: &str, target: &str) -> Result<Self, String> {
         if let Some((host, number)) = named_host(target) {
-            let ends = Self::to_service(local, Service::Lan(LanService::host(host, number)?))?;
+            let ends = Self::to_service(local, Service::Lan(LanService::typed(host, number)?))?;
             if ends.listen.is_udp || target.ends_with("/udp") {
                 return Err(format!(
                     "'{target}' has a name, which works only for TCP; give the device's address"
@@ -171,7 +194,9 @@ impl ForwardEnds {
     /// Returns the destination as a user writes it.
     pub(crate) fn target(&self) -> String {
         match &self.service {
-            Service::Lan(LanService::Host(host, port)) => format!("{host}:{port}"),
+            Service::Lan(LanService::Host(host, port) | LanService::Typed(host, port)) => {
+                format!("{host}:{port}")
+            }
             _ => self.service.to_string(),
         }
     }
@@ -325,11 +350,10 @@ mod tests {
         };
         let ends = |listen: &str, target: &str| Some((listen.to_owned(), target.to_owned()));
         assert_eq!(parse("5000", "NAS.lan:80"), ends("127.0.0.1:5000", "nas.lan:80"));
+        assert_eq!(parse("5000", "nas.example.org:80"), ends("127.0.0.1:5000", "nas.example.org:80"));
         assert_eq!(parse("5353", "192.168.1.9:53/udp"), ends("127.0.0.1:5353/udp", "192.168.1.9:53/udp"));
         assert_eq!(parse("5353/udp", "53"), ends("127.0.0.1:5353/udp", "127.0.0.1:53/udp"));
-        for (local, target) in
-            [("5000", "example.org:80"), ("5000/udp", "nas.lan:53"), ("5000", "nas:53/udp")]
-        {
+        for (local, target) in [("5000", "a..org:80"), ("5000/udp", "nas.lan:53"), ("5000", "nas:53/udp")] {
             assert_eq!(parse(local, target), None, "{local} {target}");
         }
     }

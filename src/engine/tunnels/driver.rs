@@ -23,12 +23,13 @@ use libp2p::{PeerId, Stream};
 use socket2::Socket;
 
 use super::{
+    access_log::AccessLog,
     endpoint::{PollResources, TunnelEnd},
     gate::MemoryGate,
     limits,
     link::{Link, LinkError, Opener},
     lookups::Lookups,
-    permissions::{Permission, Permissions},
+    permissions::Policy,
     session::{Channel, SendLog, Session},
 };
 use crate::{
@@ -59,7 +60,7 @@ pub(super) enum TunnelInput {
     /// small writes overtake bulk data.
     Express(Box<Stream>),
     /// At the responder: everything that the initiator may use from now on.
-    Permissions(Vec<Permission>),
+    Policy(Box<Policy>),
 }
 
 /// The local sockets of the channels that a responder has accepted. The tunnel shares the list with the node.
@@ -67,7 +68,8 @@ pub(super) enum TunnelInput {
 pub(super) struct AcceptedSockets(Arc<Mutex<Vec<Weak<Socket>>>>);
 
 impl AcceptedSockets {
-    /// Moves a channel's data, and adds its socket to the list if the channel is accepted in that step.
+    /// Moves a channel's data. If this end accepts the channel in that step, adds its socket to the list, and
+    /// returns `true`.
     fn poll_channel(
         &self,
         endpoint: &mut TunnelEnd,
@@ -75,15 +77,18 @@ impl AcceptedSockets {
         resources: &mut PollResources<'_>,
         now: Instant,
         cx: &mut Context<'_>,
-    ) {
+    ) -> bool {
         let was_accepted = channel.is_accepted;
         if let Err(reason) = endpoint.poll((channel, log), resources, now, cx) {
             channel.abort(reason, log);
-        } else if channel.is_accepted && !was_accepted {
+        }
+        let is_new = channel.is_accepted && !was_accepted;
+        if is_new {
             let mut sockets = self.0.lock();
             sockets.retain(|socket| socket.strong_count() > 0);
             sockets.push(Arc::downgrade(endpoint.socket()));
         }
+        is_new
     }
 
     /// Returns the sockets that are still open.
@@ -105,8 +110,9 @@ pub(super) struct Tunnel {
     carrier: Option<Carrier>,
     /// Opens new streams. Only the initiator has one.
     opener: Option<Opener>,
-    permissions: Permissions,
+    policy: Policy,
     lookups: Lookups,
+    access_log: AccessLog,
     /// The bytes that all tunnels of the node hold.
     total_memory: Arc<AtomicUsize>,
     /// This tunnel's part of `total_memory`.
@@ -133,6 +139,7 @@ impl Tunnel {
         inputs: mpsc::Receiver<TunnelInput>,
         memory: Arc<AtomicUsize>,
         carriers: Option<&Arc<Carriers>>,
+        access_log: AccessLog,
     ) -> Self {
         let now = Instant::now();
         // The session ID needs the system's random numbers, because those of `fastrand` follow from the time
@@ -151,8 +158,9 @@ impl Tunnel {
             session,
             link: None,
             opener: is_initiator.then(Opener::default),
-            permissions: Permissions::default(),
+            policy: Policy::default(),
             lookups: Lookups::default(),
+            access_log,
             total_memory: memory,
             own_memory: 0,
             buffer: Vec::new(),
@@ -231,20 +239,28 @@ impl Tunnel {
                         link.set_express(*stream);
                     }
                 }
-                TunnelInput::Permissions(permissions) => {
-                    if !self.permissions.replace(permissions) {
-                        continue;
-                    }
-                    // A channel without a socket is checked when it gets one.
-                    for (channel, endpoint) in &mut self.session.channels {
-                        if endpoint.is_some() && !self.permissions.allow(&channel.service) {
-                            channel.abort(Reason::Denied, &mut self.session.log);
-                        }
-                    }
-                }
+                TunnelInput::Policy(policy) => self.set_policy(*policy),
             }
         }
         Ok(())
+    }
+
+    /// Replaces the policy, and closes the channels that have lost their permission.
+    fn set_policy(&mut self, policy: Policy) {
+        let before = std::mem::replace(&mut self.policy, policy);
+        if !self.policy.has_lost_any(&before) {
+            return;
+        }
+        for (channel, endpoint) in &mut self.session.channels {
+            if !channel.is_accepted {
+                // The channel may be trying several addresses, so it starts again under the new policy.
+                *endpoint = None;
+            } else if let Some(endpoint) = endpoint
+                && let Err(reason) = self.policy.check_open(&endpoint.service)
+            {
+                channel.abort(reason, &mut self.session.log);
+            }
+        }
     }
 
     /// Replaces the link with one on a new stream.
@@ -324,23 +340,10 @@ impl Tunnel {
         // The number that addresses the peer's end in datagrams, if the peer accepts them outside the link.
         let (_, peer_tag) = self.session.tags();
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
-        let Self {
-            peer,
-            session: Session { channels, log, .. },
-            permissions,
-            lookups,
-            buffer,
-            last_active,
-            total_memory,
-            carrier,
-            ..
-        } = self;
-        let total_bytes = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
-        let free_bytes = limits::TUNNEL_BYTES.saturating_sub(total_bytes);
-        // The flow-control windows are limited by the budget of all tunnels, and by the process's memory.
-        log.set_window_from_free_bytes(free_bytes);
-        log.limit_window(memory::window(), total_bytes);
+        let free_bytes = self.update_windows();
+        let Self { peer, session, policy, lookups, access_log, buffer, last_active, carrier, .. } = self;
+        let Session { channels, log, .. } = session;
         let mut gate = MemoryGate::new(usage, channels);
         let route = datagram_route(carrier.as_mut(), peer_tag, channels, cx);
         let was_route_full = route.as_ref().is_some_and(|route| route.is_full);
@@ -349,23 +352,26 @@ impl Tunnel {
         let log_bytes_before = log.len();
         let count_before = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
-            if endpoint.is_none() {
-                let Poll::Ready(resolved) = permissions.resolve(channel, lookups, now, cx) else {
+            if endpoint.is_none() && channel.reset.is_none() {
+                let Poll::Ready(destination) = policy.destination(&channel.service, lookups, now, cx) else {
                     return true;
                 };
-                if resolved.is_ok() && must_wait(channel, &mut gate, permissions) {
+                if destination.as_ref().is_ok_and(|to| !gate.admits(&channel.service, to.is_in_subnet())) {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                let connected = resolved.and_then(|()| permissions.connect(*peer, channel, free_bytes, now));
-                logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
-                match connected {
+                match destination.and_then(|to| to.connect(*peer, channel, free_bytes, now)) {
                     Ok(connected) => *endpoint = Some(connected),
-                    Err(reason) => channel.abort(reason, log),
+                    Err(reason) => {
+                        access_log.refused(&policy.peer_label, &channel.service, reason, now);
+                        channel.abort(reason, log);
+                    }
                 }
             }
             let Some(endpoint) = endpoint else { return false };
-            self.accepted.poll_channel(endpoint, (channel, log), &mut resources, now, cx);
+            if self.accepted.poll_channel(endpoint, (channel, log), &mut resources, now, cx) {
+                access_log.connected(&policy.peer_label, &channel.service, &endpoint.service, now);
+            }
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
@@ -375,6 +381,9 @@ impl Tunnel {
             }
             if channel.is_closed() {
                 if let Some(reason) = channel.reset {
+                    if self.opener.is_none() && !channel.is_accepted {
+                        access_log.refused(&policy.peer_label, &channel.service, reason, now);
+                    }
                     endpoint.close(*peer, reason);
                 }
                 *last_active = now;
@@ -382,7 +391,7 @@ impl Tunnel {
             }
             *last_active = endpoint.last_active.max(*last_active);
             channel_bytes += channel.memory().max(channel.min_window) + endpoint.memory();
-            due = due.into_iter().chain(deadline).min();
+            due = [due, deadline, endpoint.next_attempt()].into_iter().flatten().min();
             true
         });
         if has_waiting_channels && channels.len() < count_before {
@@ -395,6 +404,16 @@ impl Tunnel {
         }
         self.set_memory(channel_bytes + self.session.log.len());
         due
+    }
+
+    /// Limits the flow-control windows by the budget of all tunnels, and by the process's memory. Returns what
+    /// is left of that budget.
+    fn update_windows(&mut self) -> usize {
+        let total_bytes = self.total_memory.load(Ordering::Relaxed);
+        let free_bytes = limits::TUNNEL_BYTES.saturating_sub(total_bytes);
+        self.session.log.set_window_from_free_bytes(free_bytes);
+        self.session.log.limit_window(memory::window(), total_bytes);
+        free_bytes
     }
 
     /// Records how many bytes this tunnel holds, and updates the total of all tunnels.
@@ -459,9 +478,4 @@ fn datagram_route<'a>(
 ) -> Option<Route<'a>> {
     let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
     if has_flows { carrier?.route(peer_tag?, cx) } else { None }
-}
-
-/// Whether a channel that the peer has opened has to wait for memory before it gets a socket.
-fn must_wait(channel: &Channel, gate: &mut MemoryGate, permissions: &Permissions) -> bool {
-    channel.reset.is_none() && !gate.admits(&channel.service, permissions.needs_subnet(&channel.service))
 }

@@ -3,15 +3,16 @@
 //! At the initiator, which opens the channel, a frontend supplies the socket. At the responder, the socket is
 //! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. The
 //! driver polls a [`TunnelEnd`] to copy bytes between its socket and its [`Channel`]. `datagrams` does that
-//! for UDP.
+//! for UDP, and `connecting` connects the socket to a port.
 
+mod connecting;
 mod datagrams;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 
 use std::{
     io::{self, Read},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown},
+    net::Shutdown,
     sync::Arc,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -19,17 +20,17 @@ use std::{
 
 use async_channel::Sender;
 use libp2p::PeerId;
-use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
-use self::datagrams::Flow;
+pub(super) use self::connecting::{Target, on_other_loopback};
+use self::{connecting::Alternatives, datagrams::Flow};
 use super::{
     limits,
     refusal::refusal,
     session::{Channel, SendLog},
 };
 use crate::{
-    base::{features, memory},
+    base::features,
     engine::{
         api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
         limits::TUNNEL_CALLS,
@@ -67,7 +68,8 @@ pub(super) struct PollResources<'a> {
 /// The socket of one channel, with the state of its copying.
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
-    service: Service,
+    /// What the socket leads to. At the responder, a name has been replaced by the port that is used.
+    pub(super) service: Service,
     /// At the initiator: where the answer goes to the frontend that opened the channel.
     reply: Option<Reply>,
     /// This node's settings, if it has opened the channel. `None` at the responder.
@@ -89,6 +91,7 @@ pub(super) struct TunnelEnd {
     /// The same port on the other loopback address, to be tried if nothing listens on this one. TCP tries it
     /// once, and UDP may switch back and forth.
     other_loopback: Option<Port>,
+    alternatives: Alternatives,
     /// Whether the socket leads to a device of a subnet.
     is_for_device: bool,
     /// The state of the datagrams, if the socket is UDP.
@@ -114,41 +117,19 @@ impl TunnelEnd {
         })
     }
 
-    /// Creates the responder's end: connects to a port, or hands a call to the frontend that serves it. With
-    /// `includes_ipv6`, ::1 is tried if nothing listens on 127.0.0.1.
-    pub(super) fn for_service(
+    /// Creates the responder's end of a call, and hands the call to the frontend that serves it.
+    pub(super) fn for_call(
         peer: PeerId,
-        service: &Service,
+        service: Service,
         calls: Option<&dyn Calls>,
-        includes_ipv6: bool,
         now: Instant,
     ) -> Result<Self, Reason> {
-        let mut other_loopback = None;
-        let (socket, failure) = match (service, calls) {
-            (Service::Port(port), _) => {
-                if includes_ipv6 && port.addr.ip() == Ipv4Addr::LOCALHOST {
-                    other_loopback = Some(on_other_loopback(port));
-                }
-                let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
-                (connected.map_err(|e| connect_failure(&e, port.is_udp, false))?, None)
-            }
-            (_, Some(calls)) if calls.is_open() && (!service.is_pooled() || calls.takes_pooled_calls()) => {
-                let (ours, socket) =
-                    Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
-                (ours, calls.offer(Call { peer, service: service.clone(), socket })?)
-            }
-            _ => return Err(Reason::Denied),
-        };
-        let end = Self::new(Arc::new(socket), service.clone(), failure, now).map_err(|_| Reason::Busy)?;
-        Ok(TunnelEnd { other_loopback, ..end })
-    }
-
-    /// Creates the responder's end for a device that a subnet covers.
-    pub(super) fn for_device(port: Port, now: Instant) -> Result<Self, Reason> {
-        let is_for_device = true;
-        let socket = connect(&port).map_err(|e| connect_failure(&e, port.is_udp, is_for_device))?;
-        let end = Self::new(Arc::new(socket), Service::Port(port), None, now).map_err(|_| Reason::Busy)?;
-        Ok(TunnelEnd { is_for_device, ..end })
+        let is_served =
+            |calls: &&dyn Calls| calls.is_open() && (!service.is_pooled() || calls.takes_pooled_calls());
+        let calls = calls.filter(is_served).ok_or(Reason::Denied)?;
+        let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
+        let failure = calls.offer(Call { peer, service: service.clone(), socket })?;
+        Self::new(Arc::new(ours), service, failure, now).map_err(|_| Reason::Busy)
     }
 
     pub(super) fn new(
@@ -168,6 +149,7 @@ impl TunnelEnd {
             has_write_failed: false,
             is_reset: false,
             other_loopback: None,
+            alternatives: Alternatives::default(),
             is_shut_down: false,
             is_for_device: false,
             flow: Flow::default(),
@@ -213,6 +195,8 @@ impl TunnelEnd {
     pub(super) fn timeout_reason(&self, channel: &Channel, is_queued: bool) -> Reason {
         if is_queued {
             Reason::Busy
+        } else if self.alternatives.was_refused && !channel.is_accepted {
+            Reason::Refused
         } else if self.is_for_device && !channel.is_accepted {
             Reason::Unreachable
         } else {
@@ -236,7 +220,7 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
-        if !self.poll_accepted(channel, log, cx)? {
+        if !self.poll_accepted(channel, log, now, cx)? {
             return Ok(());
         }
         if !resources.was_route_full {
@@ -282,22 +266,13 @@ impl TunnelEnd {
         }
     }
 
-    /// Switches to the other loopback address, after nothing listened on this one. Returns whether it has
-    /// switched.
-    fn try_other_loopback(&mut self) -> bool {
-        let Some(port) = self.other_loopback.take() else { return false };
-        let Ok(socket) = connect(&port).and_then(|socket| register(Arc::new(socket))) else { return false };
-        self.socket = socket;
-        self.other_loopback = port.is_udp.then(|| on_other_loopback(&port));
-        true
-    }
-
     /// Advances the opening of the channel, and returns whether it is accepted. The responder accepts it once
     /// the socket is connected, and the initiator then notifies the frontend.
     fn poll_accepted(
         &mut self,
         channel: &mut Channel,
         log: &mut SendLog,
+        now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<bool, Reason> {
         let socket = self.socket.get_ref();
@@ -315,12 +290,11 @@ impl TunnelEnd {
                     return Err(Reason::Lost);
                 }
             }
-            (None, false) => match self.socket.poll_write(cx, |socket| check_connected(socket)) {
-                Poll::Ready(Ok(_)) => channel.accept(log),
-                Poll::Ready(Err(_)) if self.try_other_loopback() => cx.waker().wake_by_ref(),
-                Poll::Ready(Err(e)) => return Err(connect_failure(&e, self.is_udp(), self.is_for_device)),
-                Poll::Pending => {}
-            },
+            (None, false) => {
+                if self.poll_connected(now, cx)?.is_ready() {
+                    channel.accept(log);
+                }
+            }
             _ => {}
         }
         Ok(channel.is_accepted)
@@ -380,42 +354,4 @@ fn register(socket: Arc<Socket>) -> io::Result<PolledSocket> {
     // peer has finished.
     let _ = socket.set_linger(Some(Duration::ZERO));
     PolledSocket::new(socket)
-}
-
-/// Returns the same port on the loopback address of the other IP family.
-pub(super) fn on_other_loopback(port: &Port) -> Port {
-    let ip: IpAddr =
-        if port.addr.is_ipv4() { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
-    Port { addr: (ip, port.addr.port()).into(), ..*port }
-}
-
-/// Starts a non-blocking connect to a port.
-fn connect(port: &Port) -> io::Result<Socket> {
-    let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
-    let socket = Socket::new(Domain::for_address(port.addr), kind.nonblocking(), None)?;
-    if !port.is_udp {
-        memory::sockets::bound(&socket);
-    }
-    match socket.connect(&port.addr.into()) {
-        Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
-        _ => Ok(socket),
-    }
-}
-
-/// Returns the reason for which a socket could not be connected.
-fn connect_failure(error: &io::Error, is_udp: bool, is_for_device: bool) -> Reason {
-    match error.kind() {
-        // The kernel refuses this unless the socket has asked for broadcasts.
-        io::ErrorKind::PermissionDenied if is_udp => Reason::Broadcast,
-        kind if is_for_device && kind != io::ErrorKind::ConnectionRefused => Reason::Unreachable,
-        _ => Reason::Refused,
-    }
-}
-
-/// Returns `Ok` once a socket is connected, `WouldBlock` while it is connecting, and otherwise its error.
-fn check_connected(socket: &Socket) -> io::Result<usize> {
-    match socket.peer_addr() {
-        Ok(_) => Ok(0),
-        Err(_) => Err(socket.take_error()?.unwrap_or(io::ErrorKind::WouldBlock.into())),
-    }
 }

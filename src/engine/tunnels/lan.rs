@@ -26,10 +26,15 @@ pub(super) fn check_other_device(ip: IpAddr) -> Result<(), Reason> {
     }
 }
 
+/// Whether the kernel delivers packets for an address to this machine.
+pub(crate) fn is_own(ip: IpAddr) -> bool {
+    check_other_device(ip) == Err(Reason::ThisMachine)
+}
+
 /// Refuses a permission for a single address at which there can be no other device.
 pub(crate) fn check_permission(subnet: &Subnet) -> Result<(), String> {
     let Some(ip) = subnet.host() else { return Ok(()) };
-    if check_other_device(ip) == Err(Reason::ThisMachine) {
+    if is_own(ip) {
         return Err(format!(
             "'{subnet}' is this machine, which no subnet includes; name each port, as 22 or {}",
             SocketAddr::new(ip, 80)

@@ -1,7 +1,8 @@
-//! Holds the permissions of one tunnel's peer, and connects the channels that this peer opens.
+//! Holds the permissions of one tunnel's peer, and decides where the channels that this peer opens may lead.
 //!
 //! A channel needs either a permission for exactly its service, or one for a subnet that covers its address. A
-//! subnet covers only other devices, and never this machine.
+//! subnet covers only other devices, and never this machine. The permission for a port without an address also
+//! serves a request for that port at a name or an address of this machine, through loopback.
 
 use std::{
     io::Write,
@@ -15,7 +16,7 @@ use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 
 use super::{
-    endpoint::{TunnelEnd, on_other_loopback},
+    endpoint::{Target, TunnelEnd, on_other_loopback},
     lan, limits,
     lookups::Lookups,
     session::{Admission, Channel},
@@ -25,8 +26,13 @@ use crate::{
     engine::{
         api::{Calls, Reason},
         ports,
-        settings::{Port, Service, lan_service::LanService, subnet::Subnet},
+        settings::{
+            Port, Service,
+            lan_service::{LanService, is_in_domain, is_local_name},
+            subnet::Subnet,
+        },
     },
+    net::scope::Prefix,
 };
 
 /// Allows the peer to use one service, or the devices of a subnet.
@@ -39,176 +45,277 @@ pub(super) struct Permission {
     pub(super) includes_ipv6: bool,
 }
 
-/// All permissions of one peer.
+/// All that decides about the channels of one peer.
 #[derive(Default)]
-pub(super) struct Permissions {
-    all: Vec<Permission>,
-    /// The subnets among them.
-    subnets: Vec<Subnet>,
+pub(super) struct Policy {
+    pub(super) granted: Permissions,
+    /// These permit nothing, and only change the reason of a refusal.
+    pub(super) expired: Permissions,
+    /// The domains of the home that the owner has named.
+    pub(super) domains: Vec<String>,
+    /// The peer as the log calls it.
+    pub(super) peer_label: String,
 }
 
-impl Permissions {
-    /// Replaces the permissions. Returns whether the peer has lost any.
-    pub(super) fn replace(&mut self, all: Vec<Permission>) -> bool {
-        let is_kept = |old: &Permission| all.iter().any(|new| new.service == old.service);
-        let has_lost_any = !self.all.iter().all(is_kept);
-        self.subnets = all
-            .iter()
-            .filter_map(|permission| match permission.service {
-                Service::Subnet(subnet) => Some(subnet),
-                _ => None,
-            })
-            .collect();
-        self.all = all;
-        has_lost_any
+/// A set of permissions of one peer.
+#[derive(Default)]
+pub(super) struct Permissions(pub(super) Vec<Permission>);
+
+/// Where a permitted channel leads.
+pub(super) enum Destination<'a> {
+    /// A service that is no port, and the frontend that serves it.
+    Call(Service, Option<&'a dyn Calls>),
+    /// The ports to try, in this order. There is at least one.
+    Ports(Vec<Target>),
+    /// The device to wake, and the subnets in which that is permitted.
+    Wake([u8; 6], Vec<Subnet>),
+    /// The answer of [`LanService::Networks`].
+    Networks(String),
+}
+
+impl Policy {
+    /// Whether `self` lacks a permission that `before` has.
+    pub(super) fn has_lost_any(&self, before: &Policy) -> bool {
+        before.granted.0.iter().any(|old| self.granted.get(&old.service).is_none())
     }
 
-    /// Whether a connected channel with this name may stay open.
-    pub(super) fn allow(&self, name: &str) -> bool {
-        self.exact(name).is_some() || name.parse().is_ok_and(|port| self.device(port).is_ok())
+    /// Checks that a channel which is connected to `service` may stay open.
+    pub(super) fn check_open(&self, service: &Service) -> Result<(), Reason> {
+        if self.granted.allow(service) {
+            Ok(())
+        } else if self.expired.allow(service) {
+            Err(Reason::Expired)
+        } else {
+            Err(Reason::Denied)
+        }
     }
 
-    /// Whether only a subnet can permit a channel with this name.
-    pub(super) fn needs_subnet(&self, name: &str) -> bool {
-        self.exact(name).is_none()
-    }
-
-    /// Replaces the host name in a channel's service by the address to which it will be connected. So the
-    /// address that is checked is the one that is used, also when permissions change later.
-    pub(super) fn resolve(
+    /// Returns where a channel with this name leads. The name of a host is looked up only here, so the
+    /// addresses that are checked are those that are used.
+    pub(super) fn destination(
         &self,
-        channel: &mut Channel,
+        name: &str,
         lookups: &mut Lookups,
         now: Instant,
         cx: &Context<'_>,
-    ) -> Poll<Result<(), Reason>> {
-        let (Some(LanService::Host(name, number)), None) =
-            (LanService::parse(&channel.service), channel.reset)
-        else {
-            return Poll::Ready(Ok(()));
-        };
-        let has_subnet = self.subnets.iter().any(|subnet| subnet.has_port(number, false));
-        if !has_subnet && self.ports_with_addresses().all(|port| port.addr.port() != number) {
-            return Poll::Ready(Err(Reason::Denied));
-        }
-        let addresses = ready!(lookups.addresses(&name, now, cx));
-        // Only a peer with a subnet may learn which names exist.
-        let mut refusal =
-            if has_subnet && addresses.is_empty() { Reason::UnknownName } else { Reason::Denied };
-        for ip in addresses {
-            let port = Port { addr: SocketAddr::new(ip, number), is_udp: false };
-            let is_named = self.ports_with_addresses().any(|permitted| *permitted == port);
-            match if is_named { Ok(port) } else { self.device(port) } {
-                Ok(port) => {
-                    channel.service = port.to_string();
-                    return Poll::Ready(Ok(()));
+    ) -> Poll<Result<Destination<'_>, Reason>> {
+        let service = Service::of_channel(name).ok_or(Reason::Denied)?;
+        let mut home_domains =
+            || lookups.search_domains(now, cx).map(|search| [&search[..], &self.domains].concat());
+        match &service {
+            Service::Lan(LanService::Networks) => {
+                let mut text = String::new();
+                for network in self.granted.networks() {
+                    text += &format!("{network} ");
                 }
-                Err(Reason::Denied) => {}
-                Err(reason) => refusal = reason,
+                // Only a peer that may reach into the home learns its domains.
+                if !text.is_empty() {
+                    for domain in ready!(home_domains()) {
+                        text += &format!(".{domain} ");
+                    }
+                }
+                return Poll::Ready(Ok(Destination::Networks(text)));
+            }
+            Service::Lan(LanService::Host(host, _))
+                if !is_local_name(host)
+                    && !ready!(home_domains()).iter().any(|domain| is_in_domain(host, domain)) =>
+            {
+                return Poll::Ready(Err(Reason::ForeignName));
+            }
+            _ => {}
+        }
+        let mut found = ready!(self.granted.destination(&service, lookups, now, cx));
+        if matches!(found, Err(Reason::Denied | Reason::ThisMachine))
+            && ready!(self.expired.destination(&service, lookups, now, cx)).is_ok()
+        {
+            found = Err(Reason::Expired);
+        }
+        // A pooled call has the permission of the plain name, but the frontend must learn that it is pooled.
+        if let Ok(Destination::Call(service, _)) = &mut found
+            && let Service::Named(plain) = service
+            && features::EXEC.is_built
+            && plain != name
+        {
+            *service = Service::Any(std::mem::take(plain));
+        }
+        Poll::Ready(found)
+    }
+}
+
+impl Permissions {
+    fn get(&self, service: &Service) -> Option<&Permission> {
+        self.0.iter().find(|permission| permission.service == *service)
+    }
+
+    /// Whether a connection to a port or a call is permitted.
+    fn allow(&self, service: &Service) -> bool {
+        match service {
+            Service::Port(port) => self.exact(*port).is_some() || self.device(*port).is_ok(),
+            Service::Any(name) => self.get(&Service::Named(name.clone())).is_some(),
+            _ => self.get(service).is_some(),
+        }
+    }
+
+    fn destination(
+        &self,
+        service: &Service,
+        lookups: &mut Lookups,
+        now: Instant,
+        cx: &Context<'_>,
+    ) -> Poll<Result<Destination<'_>, Reason>> {
+        let mut targets = Vec::new();
+        let refusal = match service {
+            Service::Port(port) => {
+                let is_by_name = false;
+                self.add_targets(*port, is_by_name, &mut targets)
+            }
+            Service::Lan(LanService::Host(name, number) | LanService::Typed(name, number)) => {
+                let has_subnet = self.subnets().any(|subnet| subnet.has_port(*number, false));
+                if !has_subnet && self.ports().all(|port| port.addr.port() != *number) {
+                    return Poll::Ready(Err(Reason::Denied));
+                }
+                let addresses = ready!(lookups.addresses(name, &self.networks(), now, cx));
+                // Only a peer with a subnet may learn which names exist.
+                let mut refusal =
+                    if has_subnet && addresses.is_empty() { Reason::UnknownName } else { Reason::Denied };
+                for ip in addresses {
+                    let port = Port { addr: SocketAddr::new(ip, *number), is_udp: false };
+                    let is_by_name = true;
+                    match self.add_targets(port, is_by_name, &mut targets) {
+                        Reason::Denied => {}
+                        reason => refusal = reason,
+                    }
+                }
+                refusal
+            }
+            Service::Lan(LanService::Wake(mac)) if self.subnets().next().is_some() => {
+                return Poll::Ready(Ok(Destination::Wake(*mac, self.subnets().collect())));
+            }
+            _ => {
+                let calls = self.get(service).ok_or(Reason::Denied)?.calls.as_deref();
+                return Poll::Ready(Ok(Destination::Call(service.clone(), calls)));
+            }
+        };
+        Poll::Ready(if targets.is_empty() { Err(refusal) } else { Ok(Destination::Ports(targets)) })
+    }
+
+    /// Adds the targets that may serve a request for `port`. Returns the refusal for the case that there is
+    /// none.
+    fn add_targets(&self, port: Port, is_by_name: bool, targets: &mut Vec<Target>) -> Reason {
+        let ip = port.addr.ip().to_canonical();
+        let is_internal = ip.is_loopback() || ip.is_unspecified();
+        let exact = if is_by_name && is_internal { None } else { self.exact(port) };
+        let direct = exact.map_or_else(|| self.device(port), Ok);
+        // Debian gives its host name the address 127.0.1.1. A peer that asks for such an address itself may
+        // mean another service than the one at 127.0.0.1. Ad blockers answer with the unspecified address.
+        let is_own = || if is_internal { is_by_name && ip.is_loopback() } else { lan::is_own(ip) };
+        let plain = self.target(Port { addr: (Ipv4Addr::LOCALHOST, port.addr.port()).into(), ..port });
+        let loopback = if plain.is_some() && is_own() { plain } else { None };
+        for target in direct.into_iter().chain(loopback) {
+            if !targets.contains(&target) {
+                targets.push(target);
             }
         }
-        Poll::Ready(Err(refusal))
+        match direct {
+            Err(Reason::Denied) if is_by_name && is_own() => Reason::ThisMachine,
+            Err(reason) => reason,
+            Ok(_) => Reason::Denied,
+        }
+    }
+
+    /// Returns the target of the permission for this very port.
+    fn target(&self, port: Port) -> Option<Target> {
+        let includes_ipv6 = self.get(&Service::Port(port))?.includes_ipv6;
+        Some(Target { port, is_device: false, includes_ipv6 })
+    }
+
+    /// Like [`Self::target`]. But a port without an address means loopback, so a permission for ::1 covers it
+    /// too. The channel then leads to ::1.
+    fn exact(&self, port: Port) -> Option<Target> {
+        match self.target(port) {
+            None if port.addr.ip() == Ipv4Addr::LOCALHOST => self.target(on_other_loopback(&port)),
+            target => target,
+        }
+    }
+
+    /// Checks that a subnet covers a port, and that the port belongs to another device.
+    fn device(&self, mut port: Port) -> Result<Target, Reason> {
+        if let ip @ IpAddr::V4(_) = port.addr.ip().to_canonical() {
+            port.addr = SocketAddr::new(ip, port.addr.port());
+        }
+        if !self.subnets().any(|subnet| subnet.covers(port.addr, port.is_udp)) {
+            return Err(Reason::Denied);
+        }
+        lan::check_other_device(port.addr.ip())?;
+        Ok(Target { port, is_device: true, includes_ipv6: false })
+    }
+
+    fn subnets(&self) -> impl Iterator<Item = Subnet> {
+        self.0.iter().filter_map(|permission| match permission.service {
+            Service::Subnet(subnet) => Some(subnet),
+            _ => None,
+        })
+    }
+
+    fn ports(&self) -> impl Iterator<Item = Port> {
+        self.0.iter().filter_map(|permission| match permission.service {
+            Service::Port(port) => Some(port),
+            _ => None,
+        })
+    }
+
+    /// Returns the networks of the subnets, and the addresses of the single ports beyond loopback.
+    fn networks(&self) -> Vec<Prefix> {
+        let mut networks = Vec::from_iter(self.subnets().map(|subnet| subnet.network()));
+        for ip in self.ports().map(|port| port.addr.ip()) {
+            if !ip.is_loopback() && !ip.is_unspecified() {
+                networks.push(Prefix::of(ip, u8::MAX));
+            }
+        }
+        networks
+    }
+}
+
+impl Destination<'_> {
+    /// Whether only a subnet permits this destination. A subnet has any number of services.
+    pub(super) fn is_in_subnet(&self) -> bool {
+        match self {
+            Destination::Call(..) => false,
+            Destination::Ports(targets) => targets.iter().all(|target| target.is_device),
+            Destination::Wake(..) | Destination::Networks(_) => true,
+        }
     }
 
     /// Connects a channel that the peer has opened. `free_bytes` is the memory that is left for all tunnels.
     pub(super) fn connect(
-        &self,
+        self,
         peer: PeerId,
         channel: &Channel,
         free_bytes: usize,
         now: Instant,
     ) -> Result<TunnelEnd, Reason> {
-        if channel.reset.is_some() {
-            return Err(Reason::Denied);
-        }
         // A channel is extra if its service has many already. Extra channels are refused early, to leave some
         // memory and file descriptors for the first channels of each service.
-        let check_room = |is_extra: bool| {
-            let is_scarce = || free_bytes < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-            if free_bytes == 0 || is_extra && is_scarce() { Err(Reason::Busy) } else { Ok(()) }
-        };
-        if let Some(Permission { service, calls, includes_ipv6 }) = self.exact(&channel.service) {
-            check_room(channel.admission == Admission::Extra)?;
-            // A pooled call has the permission of the plain name, but the frontend must learn that it is pooled.
-            let service = match service {
-                Service::Named(name) if features::EXEC.is_built && *name != channel.service => {
-                    &Service::Any(name.clone())
-                }
-                _ => service,
-            };
-            return TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now);
+        let is_extra = channel.admission == Admission::Extra || self.is_in_subnet();
+        let is_scarce = || free_bytes < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
+        if free_bytes == 0 || is_extra && is_scarce() {
+            return Err(Reason::Busy);
         }
-        // A subnet has any number of services, so all its channels count as extra.
-        let is_extra = true;
-        match LanService::parse(&channel.service) {
-            Some(LanService::Wake(mac)) => {
-                check_room(is_extra)?;
-                lan::wake(mac, &self.subnets)?;
+        match self {
+            Destination::Call(service, calls) => TunnelEnd::for_call(peer, service, calls, now),
+            Destination::Ports(targets) => TunnelEnd::for_targets(targets, now),
+            Destination::Wake(mac, subnets) => {
+                lan::wake(mac, &subnets)?;
                 answer(LanService::Wake(mac), "", now)
             }
-            Some(LanService::Networks) => {
-                check_room(is_extra)?;
-                answer(LanService::Networks, &self.networks(), now)
-            }
-            _ => {
-                let port = self.device(channel.service.parse().map_err(|_| Reason::Denied)?)?;
-                check_room(is_extra)?;
-                TunnelEnd::for_device(port, now)
-            }
+            Destination::Networks(text) => answer(LanService::Networks, &text, now),
         }
-    }
-
-    /// Returns the permission for exactly the service with this name.
-    fn exact(&self, name: &str) -> Option<&Permission> {
-        let service = Service::of_channel(name)?;
-        let granted = |service: &Service| self.all.iter().find(|permission| permission.service == *service);
-        granted(&service).or_else(|| match &service {
-            // A port without an address means loopback, so a permission for ::1 covers it too. The channel then
-            // leads to ::1.
-            Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => {
-                granted(&Service::Port(on_other_loopback(port)))
-            }
-            _ => None,
-        })
-    }
-
-    /// Checks that a subnet covers a port, and that it belongs to another device. Returns the port to connect to.
-    fn device(&self, mut port: Port) -> Result<Port, Reason> {
-        if let ip @ IpAddr::V4(_) = port.addr.ip().to_canonical() {
-            port.addr = SocketAddr::new(ip, port.addr.port());
-        }
-        if !self.subnets.iter().any(|subnet| subnet.covers(port.addr, port.is_udp)) {
-            return Err(Reason::Denied);
-        }
-        lan::check_other_device(port.addr.ip()).map(|()| port)
-    }
-
-    /// Returns the single ports that are permitted at an address other than loopback. A name may lead to these.
-    fn ports_with_addresses(&self) -> impl Iterator<Item = &Port> {
-        self.all.iter().filter_map(|permission| match &permission.service {
-            Service::Port(port) if !port.addr.ip().is_loopback() && !port.addr.ip().is_unspecified() => {
-                Some(port)
-            }
-            _ => None,
-        })
-    }
-
-    /// Returns the answer of [`LanService::Networks`].
-    fn networks(&self) -> String {
-        let mut text = String::new();
-        for subnet in &self.subnets {
-            text += &format!("{} ", subnet.network());
-        }
-        for port in self.ports_with_addresses() {
-            text += &format!("{} ", port.addr.ip());
-        }
-        text
     }
 }
 
 /// Returns an end that sends a text, and then finishes.
 fn answer(service: LanService, text: &str, now: Instant) -> Result<TunnelEnd, Reason> {
-    // The longest text lists `GRANTS` networks, which is far less than a socket's buffer holds.
+    // The longest text lists `GRANTS` networks and some domains, which is far less than a socket's buffer holds.
     let pair = Socket::pair(Domain::UNIX, Type::STREAM.nonblocking(), None);
     let (ours, mut theirs) = pair.map_err(|_| Reason::Busy)?;
     theirs.write_all(text.as_bytes()).map_err(|_| Reason::Busy)?;

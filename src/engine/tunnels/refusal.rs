@@ -10,10 +10,22 @@ use crate::engine::{
 /// Returns the refusal that explains why a channel was not opened, and what the user can do.
 pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
     let why = match (reason, service) {
+        (Reason::Expired, Service::Port(port)) => &format!(
+            "not allowed, since this node's permission has expired; on that machine, type 'warren allow {local} {}'",
+            port_word(port)
+        ),
+        (Reason::Expired, _) => {
+            "not allowed, since this node's permission has expired; on that machine, 'warren allow' lists it"
+        }
+        (Reason::ForeignName, _) => {
+            "not allowed, since the name is in no domain of that home; --lan-domain there adds one"
+        }
         (Reason::Denied, Service::Lan(lan_service)) => &format!(
             "not allowed; on that machine, type 'warren allow {local} NETWORK' with {}",
             match lan_service {
-                LanService::Host(..) => "the address or the network of that device",
+                LanService::Host(..) | LanService::Typed(..) => {
+                    "the address or the network of that device, or only the port if the name is that machine's"
+                }
                 _ => "its whole network, as 192.168.1.0/24",
             }
         ),
@@ -37,7 +49,8 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
             "not allowed, since no subnet includes that machine itself; there, type 'warren allow {local} {}'",
             match service {
                 Service::Port(port) => port_word(port),
-                _ => "ADDRESS:PORT".into(),
+                Service::Lan(LanService::Host(_, port) | LanService::Typed(_, port)) => port.to_string(),
+                _ => "PORT".into(),
             }
         ),
         (Reason::Broadcast, _) => "broadcasts are not forwarded; 'warren wake ROUTER MAC' wakes a PC",
@@ -50,7 +63,9 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Lost, _) => "the connection was lost",
     };
     let what = match service {
-        Service::Lan(LanService::Host(name, port)) => format!("'{name}:{port}'"),
+        Service::Lan(LanService::Host(name, port) | LanService::Typed(name, port)) => {
+            format!("'{name}:{port}'")
+        }
         Service::Lan(LanService::Wake(_)) => "waking a device".into(),
         Service::Lan(LanService::Networks) => "the list of networks".into(),
         _ => format!("'{service}'"),

@@ -22,17 +22,18 @@ use smol::future::or;
 use socket2::{SockAddr, Socket};
 
 use super::{
+    access_log::AccessLog,
     driver::{AcceptedSockets, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd},
     forwards::Forward,
     limits,
     link::{EXPRESS, PROTOCOL},
-    permissions::Permission,
+    permissions::{Permission, Permissions, Policy},
     refusal::refusal,
-    session::REFUSAL,
+    session::{EXPIRED, REFUSAL},
 };
 use crate::{
-    base::{faults::FaultList, features, logs, timeout::io_timeout},
+    base::{faults::FaultList, features, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal},
         limits::TUNNEL_PLACES,
@@ -81,6 +82,7 @@ pub(crate) struct Tunnels {
     memory: Arc<AtomicUsize>,
     /// When to review the permissions again, because the members of private rooms may have changed.
     next_review: Option<Instant>,
+    access_log: AccessLog,
     faults: FaultList,
 }
 
@@ -139,6 +141,7 @@ impl Tunnels {
             carriers: if features::FORWARD.is_built { side.map(Side::carriers) } else { None },
             memory: Arc::default(),
             next_review: None,
+            access_log: AccessLog::default(),
             faults: faults.clone(),
         }
     }
@@ -257,17 +260,18 @@ impl Tunnels {
     /// Passes a peer's stream to its tunnel. A peer without any permission gets a refusal, and nothing that
     /// it sends is interpreted.
     pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &dyn RoomMembers) {
-        let permissions = self.permissions(&caller.peer, rooms);
-        if !permissions.is_empty() {
+        let policy = self.policy(&caller.peer, rooms);
+        if !policy.granted.0.is_empty() {
             // If there are too many tunnels, the peer tries again.
             let is_initiator = false;
-            self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Permissions(permissions));
+            self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Policy(policy));
             self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Stream(stream));
             return;
         }
-        logs::debug!("{} has no permission to open a tunnel", caller.peer);
+        let has_expired = !policy.expired.0.is_empty();
+        self.access_log.refused_tunnel(&policy.peer_label, has_expired, Instant::now());
         let refuse = async move {
-            stream.write_all(&REFUSAL).await?;
+            stream.write_all(if has_expired { &EXPIRED } else { &REFUSAL }).await?;
             stream.flush().await?;
             // A reset could overtake the refusal, so wait until the peer closes the stream. The buffer is
             // longer than the peer's hello, so the read ends only when the stream does.
@@ -277,12 +281,13 @@ impl Tunnels {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.next_review
+        self.next_review.into_iter().chain(self.access_log.next_timeout()).min()
     }
 
     /// Reviews the permissions if that is due, and otherwise schedules a review: any event of the node may
     /// have changed the members of a private room.
     pub(crate) fn poll(&mut self, rooms: &dyn RoomMembers, now: Instant) {
+        self.access_log.poll(now);
         if self.next_review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
         } else if self.tunnels.iter().any(|tunnel| !tunnel.is_initiator) {
@@ -362,6 +367,19 @@ impl Tunnels {
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
+    fn policy(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> Box<Policy> {
+        let mut expired = Permissions::default();
+        for (service, _) in self.config.expired.iter().filter(|(_, grantee)| rooms.includes(grantee, peer)) {
+            expired.0.push(Permission { service: service.clone(), calls: None, includes_ipv6: false });
+        }
+        let peer_label = match self.config.contacts.iter().find(|(contact, _)| contact == peer) {
+            Some((_, name)) => format!("{name} ({peer})"),
+            None => peer.to_string(),
+        };
+        let granted = Permissions(self.permissions(peer, rooms));
+        Box::new(Policy { granted, expired, domains: self.config.domains.clone(), peer_label })
+    }
+
     /// Returns everything that a peer may use.
     fn permissions(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> Vec<Permission> {
         let mut permissions = Vec::new();
@@ -419,9 +437,9 @@ impl Tunnels {
             if tunnel.is_initiator {
                 return true;
             }
-            let permissions = self.permissions(&tunnel.peer, rooms);
-            let has_any = !permissions.is_empty();
-            tunnel.inputs.try_send(TunnelInput::Permissions(permissions)).is_ok() && has_any
+            let policy = self.policy(&tunnel.peer, rooms);
+            let has_any = !policy.granted.0.is_empty();
+            tunnel.inputs.try_send(TunnelInput::Policy(policy)).is_ok() && has_any
         });
         self.tunnels = tunnels;
     }
@@ -449,8 +467,15 @@ impl Tunnels {
         inputs.try_send(input).ok()?;
         // Both keep the connection open, but only `lease` also dials the peer.
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
-        let tunnel =
-            Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());
+        let tunnel = Tunnel::new(
+            peer,
+            is_initiator,
+            lease,
+            receiver,
+            self.memory.clone(),
+            self.carriers.as_ref(),
+            self.access_log.clone(),
+        );
         self.tunnels.push(TunnelHandle {
             peer,
             is_initiator,

@@ -9,7 +9,7 @@
 //! ```text
 //! hello   session: 8   random; a new value means that the sender has restarted. 0: no permission
 //!         other: 8     the session of the other end, as far as the sender knows it
-//!         received: 4  bytes of that session that the sender has
+//!         received: 4  bytes of that session that the sender has; without permission, 11 if one has expired
 //! frame   kind: 1, channel: 4, value: 4
 //!         0 data       `value` bytes follow, within the channel's credit, which begins at 16,384
 //!         1 open       from the initiator; the name of a service follows, `value` bytes
@@ -21,8 +21,10 @@
 //!         7 ack        the sender has `value` bytes
 //!         8 end        of the tunnel
 //!         9 release    the sender is idle, and gives up `value` bytes of credit
-//!         16 places    the sender accepts `value` channels; a tunnel that begins with another frame is ended
+//!         16 places    the sender accepts `value` channels, with names of up to max(64, `channel`) bytes;
+//!                      a tunnel that begins with another frame is ended
 //!         17 extra     as open, but credit begins at 2,048
+//!         18 denial    as reset, with a `Reason` that refines the `Denied` of the reset that follows
 //! ```
 //! Frames of other kinds are ignored, and have no payload.
 
@@ -38,7 +40,7 @@ use std::collections::VecDeque;
 pub(super) use self::places::Admission;
 use self::{express::CopyCounters, places::PlaceCounts};
 use super::limits;
-use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
+use crate::engine::{api::Reason, limits::CHANNEL_NAME_BYTES};
 
 /// Credit is returned, and acknowledgements are requested, in steps of `min(window / 4, TUNNEL_STEP_BYTES)`.
 /// The window limits the bytes that are unacknowledged in the log, or granted and unread in a channel.
@@ -60,6 +62,7 @@ const END: u8 = 8;
 const RELEASE: u8 = 9;
 const PLACES: u8 = 16;
 const OPEN_EXTRA: u8 = 17;
+const DENIAL: u8 = 18;
 
 /// Length of a frame's header.
 const HEADER_BYTES: usize = 9;
@@ -69,6 +72,13 @@ pub(super) type TunnelHello = [u8; 20];
 
 /// The hello that refuses a peer without any permission.
 pub(super) const REFUSAL: TunnelHello = [0; 20];
+
+/// The hello that refuses a peer whose last permission has expired.
+pub(super) const EXPIRED: TunnelHello = {
+    let mut hello = REFUSAL;
+    hello[19] = Reason::Expired as u8;
+    hello
+};
 
 type SessionId = [u8; 8];
 
@@ -180,7 +190,8 @@ impl<E> Session<E> {
     /// Handles the other end's hello, and returns whether the stream can be used. A stream that a later one
     /// has overtaken cannot, because it asks for bytes that are gone.
     pub(super) fn on_hello(&mut self, hello: &TunnelHello) -> Result<bool, Reason> {
-        let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(Reason::Denied)?;
+        let denial = if *hello == EXPIRED { Reason::Expired } else { Reason::Denied };
+        let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(denial)?;
         if self.peer_session.replace(id).is_some_and(|known| known != id) {
             self.on_restart();
         }
@@ -262,11 +273,14 @@ impl<E> Session<E> {
         let is_extra = header[0] == OPEN_EXTRA;
         let kind = if is_extra { OPEN } else { header[0] };
         match (kind, find(&mut self.channels, id)) {
-            (PLACES, _) => self.places.theirs = Some(length),
+            (PLACES, _) => {
+                self.places.theirs = Some(length);
+                self.places.their_name_bytes = id as usize;
+            }
             _ if self.places.theirs.is_none() => return Err(Reason::Unsupported),
             (DATA, _) => self.data_frame = DataFrame { channel: id, missing_bytes: length },
             // Only the initiator may open a channel, with an unused ID and a name of a valid length.
-            (OPEN, known) if self.is_initiator || known.is_some() || length > SERVICE_NAME_BYTES => {
+            (OPEN, known) if self.is_initiator || known.is_some() || length > CHANNEL_NAME_BYTES => {
                 return Err(Reason::Unsupported);
             }
             // The name has not arrived completely.
@@ -288,7 +302,7 @@ impl<E> Session<E> {
                 channel.has_received_all = true;
                 channel.granted = 0;
             }
-            (RESET, Some(channel)) => channel.on_reset(Reason::of(value), self.is_initiator),
+            (RESET | DENIAL, Some(channel)) => channel.on_reset(Reason::of(value), self.is_initiator),
             (POLL, _) => self.log.push(ACK, 0, self.received),
             // A hello may have overtaken this acknowledgement, so an outdated one is no error.
             (ACK, _) => drop(self.log.acknowledge(value, self.log.written)),
@@ -470,10 +484,16 @@ impl Channel {
         // The reader must not mistake truncated data for all of it.
         self.has_received_all &= self.unread.is_empty();
         self.unread.clear();
-        if self.reset.is_none() {
-            self.reset = Some(reason);
-            log.push(RESET, self.id, reason as u32);
+        // The other end does not know a channel that waits.
+        if self.reset.is_none() && !self.is_waiting() {
+            if matches!(reason, Reason::ForeignName | Reason::Expired) {
+                log.push(DENIAL, self.id, reason as u32);
+                log.push(RESET, self.id, Reason::Denied as u32);
+            } else {
+                log.push(RESET, self.id, reason as u32);
+            }
         }
+        self.reset.get_or_insert(reason);
     }
 
     /// Returns the next received bytes.
@@ -518,6 +538,8 @@ impl Reason {
             Reason::UnknownName,
             Reason::ThisMachine,
             Reason::Broadcast,
+            Reason::ForeignName,
+            Reason::Expired,
         ];
         known.into_iter().find(|reason| *reason as u32 == value).unwrap_or(Reason::Lost)
     }

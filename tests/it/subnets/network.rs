@@ -35,6 +35,7 @@ fd00:1::20 six.lan
 fd00:1::1 router6.lan
 ::ffff:192.168.1.1 mapped.lan
 0.0.0.0 blocked.lan
+127.0.1.1 pi
 ";
 
 /// The A records of the router's name server.
@@ -81,6 +82,11 @@ pub(super) struct Home {
 impl Home {
     /// Starts both nodes. The router gets `--allow-forward` for each of the laptop's permissions.
     pub(super) fn start(permissions: &[&str]) -> Self {
+        Self::start_with(permissions, "# The router has no further options.\n")
+    }
+
+    /// As [`Self::start`], with this text in the router's configuration file `conf`.
+    pub(super) fn start_with(permissions: &[&str], configuration: &str) -> Self {
         let lab = Lab::new().expect("a lab");
         let [laptop, router, devices, guest] =
             ["laptop", "router", "devices", "guest"].map(|name| lab.host(name).expect("a host"));
@@ -105,6 +111,7 @@ impl Home {
         fs::create_dir(dir.path("etc")).expect("a directory");
         dir.file("etc/resolv.conf", "nameserver 127.0.0.1\n", 0o600);
         dir.file("etc/hosts", HOSTS_FILE, 0o600);
+        dir.file("conf", configuration, 0o600);
         let router = start_router(router, dir, &laptop.node, permissions, &[]);
         laptop.node.learn_nick_of(&router.node.peer);
         Home { laptop, router, devices, guest, lab }
@@ -163,6 +170,8 @@ fn start_router(
     let rules = Vec::from_iter(permissions.iter().map(|target| format!("{target} from {}", laptop.peer)));
     let mut options = vec!["--listen", "/ip4/203.0.113.1/tcp/4001", "--bootstrap", &laptop.addr];
     options.extend(rules.iter().flat_map(|rule| ["--allow-forward", rule]));
+    let configuration = dir.path("conf");
+    options.extend(["--config", &configuration]);
     let prefix = dir.path("");
     let mut router = Machine::start(host, dir, "router", &options, &[&[("PREFIX", &*prefix)], env].concat());
     router.node.meets(laptop);

@@ -83,6 +83,30 @@ fn ssh_gets_its_options_wherever_they_stand() {
 }
 
 #[test]
+fn ssh_jumps_through_a_peer_to_a_device() {
+    let dir = Dir::new();
+    let peer = libp2p::PeerId::random().to_base58();
+    dir.file("ssh", "#!/bin/sh\necho \"$@\"\n", 0o700);
+    let run = |line: &str| {
+        let mut ssh = warren(&dir);
+        ssh.arg("ssh").args(line.replace("PEER", &peer).split(' ')).env("PATH", dir.path(""));
+        finish_command(&dir, ssh)
+    };
+    for (line, target, rest) in [
+        ("-J PEER ada@nas.lan", "%h", "ada@nas.lan"),
+        ("-tJroot@PEER -p 2222 192.168.1.20 ls -J x", "%h", "-t -p 2222 192.168.1.20 ls -J x"),
+        ("ada@fd00::20 -J PEER", "[%h]", "ada@fd00::20"),
+    ] {
+        let ended = run(line);
+        assert!(
+            ended.stdout.ends_with(&format!(" forward --stdio '{peer}:{target}:%p' {rest}\n")),
+            "{ended:?}"
+        );
+    }
+    assert_eq!(run("-J PEER nas';id'").code, Some(2));
+}
+
+#[test]
 fn an_error_names_the_peer_as_the_user_did() {
     let (ada, mut pi) = pair(&[]);
     pi.node.done("nick", &[("nick", "cellar")]);

@@ -6,7 +6,7 @@
 
 use std::{
     io::{self, BufRead, BufReader, Write},
-    net::Shutdown,
+    net::{IpAddr, Shutdown},
     os::{
         fd::{AsFd, OwnedFd},
         unix::net::UnixStream,
@@ -47,7 +47,10 @@ use crate::{
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,
-        settings::{ForwardEnds, Service, lan_service::LanService},
+        settings::{
+            ForwardEnds, Service,
+            lan_service::{LanService, host_name},
+        },
         tunnels::limits::TUNNEL_PATIENCE,
     },
 };
@@ -175,14 +178,13 @@ pub(in crate::app::frontend) fn reconnect(
 }
 
 /// Returns the command line for an `ssh` that reaches the peer through `warren forward --stdio`. This opens
-/// no local port that other users could connect to.
+/// no local port that other users could connect to. With `-J PEER`, the destination is a device in the network
+/// of that peer.
 pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let mut words = args.peer;
-    let mut destination_index = 0;
-    // Skip the options of ssh and their values. The next word is the destination.
-    while let Some(count @ 1..) = words.get(destination_index).map(|word| ssh_option_words(word)) {
-        destination_index += count;
-    }
+    let (destination_index, jump) = take_jump(&mut words, 0);
+    // ssh also reads the options that follow the destination.
+    let jump = jump.or_else(|| take_jump(&mut words, destination_index + 1).1);
     let Some(destination) = words.get_mut(destination_index) else {
         // These two options only print the version or the supported algorithms, and need no destination.
         if words.first().is_some_and(|word| word == "-V" || word == "-Q") {
@@ -196,31 +198,20 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let (scheme_and_user, rest) = destination.split_at(name_start);
     let port_start = if scheme_length > 0 { rest.find(':') } else { None };
     let (name, port) = rest.split_at(port_start.unwrap_or(rest.len()));
-    let (peer, is_contact) = match name.parse()? {
-        PeerName::Id(peer) => (peer.to_base58(), false),
-        word => match connect(args.control.clone()) {
-            Err(e) if is_node_absent(&e, &args.control) => {
-                let Some(peer) = contacts::stored(&word) else {
-                    print_error(&format!(
-                        "no contact is called '{name}', and a nickname needs a node, as a member's name does"
-                    ));
-                    return Err(e);
-                };
-                (peer.to_base58(), true)
-            }
-            client => {
-                let peer = client?.upgrade(&Upgrade::Resolve(word))?.value.text("peerId").to_owned();
-                let is_contact = contacts::peer_id_or_word(args.control.clone(), name) == peer;
-                (peer, is_contact)
-            }
-        },
+    // A peer needs no login, so the user of a jump host means nothing.
+    let peer_name = jump.as_deref().map_or(name, |jump| jump.rsplit('@').next().unwrap_or(jump));
+    let (peer, host) = ssh_peer(peer_name, &args.control)?;
+    let target = match (&jump, name.contains(':')) {
+        (None, _) => format!("{host}:%p"),
+        (Some(_), true) => format!("'{host}:[%h]:%p'"),
+        (Some(_), false) => format!("'{host}:%h:%p'"),
     };
-    // ssh and its proxy show the host in their errors, so prefer a contact's name to the peer ID. A nickname
-    // is unsafe, since any peer can take it, and ssh rejects some characters.
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    let host = if is_contact && is_plain && !name.starts_with('-') { name } else { &peer };
+    // ssh passes the name of the device to a shell.
+    if jump.is_some() && name.parse::<IpAddr>().is_err() {
+        host_name(name).map_err(CtlError::Usage)?;
+    }
     let program = crate::base::files::own_program();
-    let mut proxy = format!("-oProxyCommand={} forward --stdio {host}:%p", quote(&program));
+    let mut proxy = format!("-oProxyCommand={} forward --stdio {target}", quote(&program));
     if args.mainline {
         proxy += " --mainline";
     }
@@ -234,8 +225,67 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
             proxy += &format!(" --{option} {}", quote(value));
         }
     }
-    *destination = [scheme_and_user, host, port].concat();
-    Ok([vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}")], words].concat())
+    let mut command = vec!["ssh".into(), proxy];
+    // A device behind the peer keeps its name, under which ssh may know its key from a login at home.
+    if jump.is_none() {
+        *destination = [scheme_and_user, &host, port].concat();
+        command.push(format!("-oHostKeyAlias={peer}"));
+    }
+    command.append(&mut words);
+    Ok(command)
+}
+
+/// Removes `-J PEER` from the options of ssh that begin at `words[at]`. Returns the index of the word after
+/// those options, and the peer.
+fn take_jump(words: &mut Vec<String>, mut at: usize) -> (usize, Option<String>) {
+    let mut jump = None;
+    while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
+        // The letter may follow switches, as in `-vJ`. It is no option in the value of another one.
+        let Some((switches, value)) = words[at].split_once('J') else {
+            at += count;
+            continue;
+        };
+        if jump.is_some() || at + count > words.len() || ssh_option_words(&format!("{switches}J")) == 1 {
+            at += count;
+            continue;
+        }
+        let switches = switches.to_owned();
+        jump = Some(if count == 1 { value.to_owned() } else { words.remove(at + 1) });
+        if switches == "-" {
+            words.remove(at);
+        } else {
+            words[at] = switches;
+        }
+    }
+    (at, jump)
+}
+
+/// Resolves the name of a peer. Returns its ID, and the word by which ssh is to call it.
+fn ssh_peer(name: &str, control: &Option<String>) -> Result<(String, String), CtlError> {
+    let (peer, is_contact) = match name.parse()? {
+        PeerName::Id(peer) => (peer.to_base58(), false),
+        word => match connect(control.clone()) {
+            Err(e) if is_node_absent(&e, control) => {
+                let Some(peer) = contacts::stored(&word) else {
+                    print_error(&format!(
+                        "no contact is called '{name}', and a nickname needs a node, as a member's name does"
+                    ));
+                    return Err(e);
+                };
+                (peer.to_base58(), true)
+            }
+            client => {
+                let peer = client?.upgrade(&Upgrade::Resolve(word))?.value.text("peerId").to_owned();
+                let is_contact = contacts::peer_id_or_word(control.clone(), name) == peer;
+                (peer, is_contact)
+            }
+        },
+    };
+    // ssh and its proxy show the host in their errors, so prefer a contact's name to the peer ID. A nickname
+    // is unsafe, since any peer can take it, and ssh rejects some characters.
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let host = if is_contact && is_plain && !name.starts_with('-') { name.into() } else { peer.clone() };
+    Ok((peer, host))
 }
 
 /// Connects to the running node, or else starts a temporary one with this user's identity, since permissions
@@ -311,4 +361,29 @@ fn copy(from: &mut dyn BufRead, to: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> 
 /// Quotes a word for the shell that runs a `ProxyCommand`, and escapes `%`, which ssh would expand.
 fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''").replace('%', "%%"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn only_the_jump_is_taken_from_the_options_of_ssh(
+            before in "(-v |-l J |-lJ |-oJ=J |-l -J )*",
+            switches in "[vt]{0,2}",
+            space in " ?",
+        ) {
+            let line = format!("{before}-{switches}J{space}Jo -p 22 nas ls -J x");
+            let mut words = Vec::from_iter(line.split(' ').map(String::from));
+            let (at, jump) = take_jump(&mut words, 0);
+            prop_assert_eq!((jump.as_deref(), &*words[at]), (Some("Jo"), "nas"));
+            let kept = if switches.is_empty() { String::new() } else { format!("-{switches} ") };
+            prop_assert_eq!(words.join(" "), format!("{before}{kept}-p 22 nas ls -J x"));
+        }
+    }
 }

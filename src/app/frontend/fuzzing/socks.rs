@@ -2,7 +2,7 @@
 
 use crate::{
     app::frontend::socks::{Parsed, VERSION, autoconfig, greeting, request},
-    engine::{limits::SERVICE_NAME_BYTES, settings::Service},
+    engine::{limits::CHANNEL_NAME_BYTES, settings::Service},
 };
 
 /// Passes the input to a parser as the server does: never more bytes than it asks for. Returns its result and
@@ -30,7 +30,7 @@ pub(crate) fn client(input: &[u8]) -> bool {
     let Some((Parsed::Done(()), rest)) = feed(input, greeting) else { return false };
     let Some((Parsed::Done(service), _)) = feed(rest, request) else { return false };
     let name = service.to_string();
-    assert!(name.len() <= SERVICE_NAME_BYTES, "{name}");
+    assert!(name.len() <= CHANNEL_NAME_BYTES, "{name}");
     assert!(matches!(service, Service::Port(_)) || name.starts_with("/lan/"), "{name}");
     assert_eq!(name.parse(), Ok(service));
     true

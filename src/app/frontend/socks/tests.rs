@@ -26,7 +26,7 @@ fn what_is_not_offered_gets_the_reply_code_for_it() {
     assert_eq!(rejection_code(&[4, 1], greeting), Some(0xff));
     assert_eq!(rejection_code(&[5, 3, 0, 1, 0, 0, 0, 0, 0, 0], request), Some(7));
     assert_eq!(rejection_code(&[5, 1, 0, 9, 0], request), Some(8));
-    for name in ["example.com", "", "nas:80", &"n".repeat(255)] {
+    for name in ["a..lan", "", "nas:80", &"n".repeat(255)] {
         assert_eq!(rejection_code(&connect_by_name(name, 80), request), Some(2), "{name}");
     }
 }

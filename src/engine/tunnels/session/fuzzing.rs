@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{ACK, Channel, DATA, OPEN, OPEN_EXTRA, PLACES, REFUSAL, SendLog, Session};
-use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES, tunnels::limits};
+use crate::engine::{api::Reason, limits::CHANNEL_NAME_BYTES, tunnels::limits};
 
 const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
 
@@ -62,7 +62,7 @@ pub fn tunnel(script: &[u8]) {
         assert!(session.is_initiator || session.channels.len() <= places);
         assert!(session.channels.iter().all(|(channel, _)| channel.memory() <= limits::TUNNEL_WINDOW_MOST));
         assert!(
-            session.log.written <= session.log.len() && session.partial_frame.len() <= 9 + SERVICE_NAME_BYTES
+            session.log.written <= session.log.len() && session.partial_frame.len() <= 9 + CHANNEL_NAME_BYTES
         );
     }
 }

@@ -14,7 +14,7 @@ use std::time::Instant;
 use super::{Channel, OPEN, OPEN_EXTRA, PLACES, SendLog, Session};
 use crate::engine::{
     api::Reason,
-    limits::{SERVICE_CHANNELS, TUNNEL_PLACES},
+    limits::{CHANNEL_NAME_BYTES, SERVICE_CHANNELS, SERVICE_NAME_BYTES, TUNNEL_PLACES},
     settings::lan_service::LanService,
     tunnels::limits,
 };
@@ -35,19 +35,25 @@ const FREE_PLACES_FACTOR: usize = 16;
 /// not lock out the peer's own ports.
 const DEVICE_PLACES_FACTOR: usize = 4 * FREE_PLACES_FACTOR;
 
+/// No channel is opened while this many bytes wait for the stream. Otherwise clients that come and go would
+/// fill the log while the peer is away. Data alone never makes the queue this long.
+const STALLED_QUEUE_BYTES: usize = limits::TUNNEL_WINDOW_MOST / 4;
+
 /// What one end knows about the places of both ends.
 pub(super) struct PlaceCounts {
     /// The number of places that this end has announced.
     ours: usize,
     /// The number of places that the other end has announced.
     pub(super) theirs: Option<usize>,
+    /// The length of names that the other end has announced with its places.
+    pub(super) their_name_bytes: usize,
     /// When to retry the channels that were refused.
     retry_at: Option<Instant>,
 }
 
 impl PlaceCounts {
     pub(super) fn new(ours: usize) -> Self {
-        PlaceCounts { ours, theirs: None, retry_at: None }
+        PlaceCounts { ours, theirs: None, their_name_bytes: 0, retry_at: None }
     }
 }
 
@@ -70,7 +76,7 @@ impl<E> Session<E> {
     /// own. This must precede any other frame.
     pub(super) fn announce(&mut self) {
         self.places = PlaceCounts::new(self.places.ours);
-        self.log.push(PLACES, 0, self.places.ours as u32);
+        self.log.push(PLACES, CHANNEL_NAME_BYTES as u32, self.places.ours as u32);
     }
 
     /// Returns the tags of this end and of the other end. A tag is four bytes of an end's session ID, by
@@ -101,6 +107,9 @@ impl<E> Session<E> {
         // The index of one channel of each service that gets no more places in this call.
         let mut blocked = Vec::new();
         for at in 0..channels.len() {
+            if log.len() - log.written > STALLED_QUEUE_BYTES {
+                break;
+            }
             let (channel, _) = &channels[at];
             let admission = channel.admission;
             if admission == Admission::Refused && retries_left == 0 {
@@ -108,6 +117,13 @@ impl<E> Session<E> {
                 continue;
             }
             if !channel.is_waiting() || channel.reset.is_some() {
+                continue;
+            }
+            // The other end would end the tunnel for a name that is longer than it has announced.
+            if channel.service.len() > places.their_name_bytes.max(SERVICE_NAME_BYTES) {
+                if places.theirs.is_some() {
+                    channels[at].0.reset = Some(Reason::Unsupported);
+                }
                 continue;
             }
             let has_same_service = |other: &Channel| other.service == channel.service;
@@ -163,7 +179,7 @@ impl Channel {
     /// Whether the service is a port. Its name then begins with an IP address, or has the name of a host.
     pub(in crate::engine::tunnels) fn is_for_port(&self) -> bool {
         self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[')
-            || LanService::is_host(&self.service)
+            || LanService::host_and_port(&self.service).is_some()
     }
 
     /// Whether the service is a port that is not on the peer's loopback.

@@ -114,7 +114,7 @@ impl Holder {
                     let reached = limit.filter(|limit| has_passed(*limit, self.began_at));
                     return Err(reached.map_or(Loss::Forgotten, Loss::TimeLimit));
                 }
-                Some(Err(Reason::Denied | Reason::Unsupported)) => {
+                Some(Err(Reason::Denied | Reason::Expired | Reason::Unsupported)) => {
                     if denied_since.get_or_insert_with(Instant::now).elapsed() >= DENIAL {
                         return Err(Loss::Denied);
                     }

@@ -156,7 +156,7 @@ impl Pool {
         let state = match before.state {
             State::Queued | State::Drained if has_gone => State::Failed(Reason::TimedOut),
             State::Failed(Reason::Busy | Reason::Lost) => State::Unasked,
-            State::Failed(Reason::Denied) if self.is_joining => State::Unasked,
+            State::Failed(Reason::Denied | Reason::Expired) if self.is_joining => State::Unasked,
             State::Failed(_) if is_worth_a_call => State::Unasked,
             State::Failed(_) | State::Mismatched(_) if has_become_likely => State::Unasked,
             state => state,
@@ -214,8 +214,11 @@ impl Pool {
     pub(super) fn on_failure(&mut self, peer: PeerId, reason: Reason, now: Instant) {
         if let Some(device) = self.device_mut(peer) {
             device.state = State::Failed(reason);
-            device.denied_since =
-                if reason == Reason::Denied { device.denied_since.or(Some(now)) } else { None };
+            device.denied_since = if matches!(reason, Reason::Denied | Reason::Expired) {
+                device.denied_since.or(Some(now))
+            } else {
+                None
+            };
         }
     }
 

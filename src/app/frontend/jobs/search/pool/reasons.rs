@@ -118,6 +118,7 @@ impl Pool {
                 "runs no jobs for this node; it needs the full build of warren 0.6, 'warren allow ... exec', \
                  and with --no-runner a runner; or this node's invitation was revoked"
             }
+            (State::Failed(Reason::Expired), _) => "refuses this node, whose permission there has expired",
             (State::Failed(Reason::Lost), _) => "has closed the connection; its log may say why",
             _ if candidate.presence == Presence::Expected => "does not answer",
             _ => "is offline",
