@@ -87,7 +87,7 @@ pub(crate) use self::{
     status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
 };
 pub(crate) use self::{
-    command::{Answer, Command, Neglected, RoomLinks, SendMode, Start, Storage},
+    command::{Answer, Command, HAS_REMOVAL, Neglected, RoomLinks, SendMode, Start, Storage, Visit},
     event::{Departure, Event},
     refusal::Refusal,
 };

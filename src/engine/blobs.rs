@@ -6,7 +6,7 @@
 //!
 //! The large payload of a retained message does not expire.
 //!
-//! `node/payloads.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
+//! `node/rooms/payloads.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
 //! an index into the entries of the cache.
 
 mod budget;

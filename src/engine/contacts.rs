@@ -12,7 +12,7 @@ use crate::{
         faults::FaultList,
         features,
         model::{
-            Nick,
+            Nick, PeerName,
             dating::Steady,
             limits::NICK_BYTES,
             relation::{Relation, With},
@@ -129,6 +129,25 @@ impl Paired {
         let relation =
             |contact: &Contact| Relation { secret: contact.secret, with: With::Peer(contact.peer) };
         self.list.contacts.iter().map(relation)
+    }
+
+    /// Resolves a peer ID, the name of a contact, or the end of a contact's ID.
+    pub(crate) fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let mut contacts = self.list.contacts.iter().map(|contact| (&contact.peer, Some(&contact.name)));
+        name.resolve(&mut contacts).map_err(Refusal::PeerName)
+    }
+
+    /// Keeps a command that changes a contact from acting on one whose name only looks like `name`.
+    pub(crate) fn check_spelling(&self, name: &PeerName, peer: &PeerId) -> Result<(), Refusal> {
+        let (PeerName::Word(word), Some(contact)) = (name, self.list.get(peer)) else { return Ok(()) };
+        let letters = |name: &Nick| Vec::from_iter(name.as_str().chars().flat_map(char::to_lowercase));
+        if letters(word) == letters(&contact.name) || peer.to_base58().ends_with(word.as_str()) {
+            return Ok(());
+        }
+        Err(Refusal::Contact(format!(
+            "'{word}' only looks like '{}', and nothing was changed; if you mean that device, give its exact name",
+            contact.name
+        )))
     }
 
     /// Whether a peer or room has a stored permission.

@@ -228,18 +228,9 @@ impl<'a> Directory<'a> {
         self.leaves.names_of(peer).map(|(_, name)| name.clone())
     }
 
-    /// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its
-    /// nickname.
+    /// See [`name_of`].
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
-        let membership = self.rooms.membership();
-        match self.leaf_name(peer) {
-            Some(name)
-                if membership.contact_name(peer).is_none() && membership.device_name(peer).is_none() =>
-            {
-                Some(name)
-            }
-            _ => membership.name_of(peer),
-        }
+        name_of(peer, self.rooms, self.leaves)
     }
 
     /// Returns the single device that has this name in the rosters, unless a contact has the name.
@@ -541,6 +532,19 @@ impl<'a> Directory<'a> {
             }
         }
     }
+}
+
+/// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its nickname.
+pub(crate) fn name_of(peer: &PeerId, rooms: &Rooms, leaves: &dyn LeafList) -> Option<Nick> {
+    let membership = rooms.membership();
+    if features::LEAVES.is_built
+        && let Some((_, name)) = leaves.names_of(peer)
+        && membership.contact_name(peer).is_none()
+        && membership.device_name(peer).is_none()
+    {
+        return Some(name.clone());
+    }
+    membership.name_of(peer)
 }
 
 /// Fails if one of the `others` that a word can mean is not the leaf itself.

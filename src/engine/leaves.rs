@@ -31,7 +31,7 @@ mod wire;
 
 use std::{io, sync::Arc, time::Instant};
 
-use async_channel::{Receiver, Sender};
+use async_channel::Receiver;
 use futures::AsyncReadExt;
 use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
@@ -51,7 +51,7 @@ use self::{
 use crate::{
     base::{faults::FaultList, files, logs, store::Written, timeout::io_timeout},
     engine::{
-        api::{Answer, Handle, Refusal, reply},
+        api::{AnswerSender, Handle, Refusal, reply},
         rooms::Rooms,
         settings::Kept,
     },
@@ -245,14 +245,10 @@ impl Leaves {
         );
     }
 
-    /// Forwards the result of a command to its client once all `writes` have finished. A failed write turns
-    /// success into failure.
-    pub(crate) fn reply_when_written(
-        &self,
-        result: Receiver<Result<Answer, Refusal>>,
-        writes: Vec<Written>,
-        client: Sender<Result<Answer, Refusal>>,
-    ) {
+    /// Wraps a client's channel, so that the answer waits until all `writes` have finished. A failed write
+    /// turns success into failure.
+    pub(crate) fn after_writes(&self, writes: Vec<Written>, client: AnswerSender) -> AnswerSender {
+        let (sender, result) = async_channel::bounded(1);
         self.streams.spawn(async move {
             let mut result = result.recv().await.unwrap_or(Err(Refusal::Ended));
             for written in writes {
@@ -264,6 +260,7 @@ impl Leaves {
             }
             reply(&client, result);
         });
+        sender
     }
 
     /// Starts the task of a link. See [`Pumps::run`] for `greetings`.

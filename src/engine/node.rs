@@ -1,7 +1,7 @@
 //! The node: one loop that connects the subsystems. It waits for an event, handles exactly that event, lets
 //! each subsystem do the work that is due, and waits again.
 //!
-//! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
+//! Each subsystem, such as [`Connections`], [`RoomServices`] or [`Traversal`], owns its state. The node passes
 //! commands and events to the subsystems, and carries out their requests on the libp2p swarm. The program and
 //! the library each start a node, and talk to it through a [`Handle`].
 //!
@@ -9,50 +9,39 @@
 //! without the feature. An [`Account`] only labels memory allocations, and changes no behaviour.
 
 mod behaviour;
-mod boards;
 mod browsers;
 mod choice;
+mod client;
 mod commands;
-mod configured_rooms;
 mod connectivity;
+mod contact_hooks;
 mod contacts;
-mod devices;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;
 mod events;
 mod exposure;
-mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod leaf_links;
 pub(crate) mod limits;
-mod link_reports;
 mod listening;
 #[cfg_attr(not(any(feature = "access", feature = "mainline")), path = "node/inert/meeting.rs")]
 mod meeting;
-mod membership;
-mod monitoring;
 mod network;
 pub(crate) mod paired_rooms;
 mod pairing;
+mod parts;
 mod path_events;
-mod payloads;
 mod pings;
-mod pressure;
 mod relaying;
 mod reload;
 pub(crate) mod remembered;
-mod remote;
 mod removal;
 mod review;
-mod roster;
-mod seclusion;
+mod rooms;
 mod session;
 pub(crate) mod settings;
 mod shutdown;
-#[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
-mod snapshot;
 #[cfg(test)]
 mod tests;
 mod throttling;
@@ -73,19 +62,17 @@ use self::{
     browsers::Browsers,
     choice::Choices,
     connectivity::Connectivity,
+    contact_hooks::{ContactHooks, NoRooms},
     contacts::Contacts,
-    devices::DeviceView,
     dht::Dht,
     exposure::Exposure,
-    leaf_links::LeafLinks,
     listening::Listening,
-    monitoring::Readiness,
-    payloads::LargePayloads,
+    parts::Parts,
     pings::Pings,
     relaying::Relaying,
     reload::Reloads,
-    remembered::Remembered,
     review::FaultReview,
+    rooms::{OptionalRooms, RoomServices, members},
     shutdown::Shutdown,
     throttling::Throttling,
     timer::Timer,
@@ -94,28 +81,21 @@ use self::{
 use crate::{
     base::{
         accounts::Account,
-        faults::{ActiveFault, FaultList, Kind, faults},
+        faults::{FaultList, Kind, faults},
         features::{self, Optional},
         logs,
         metrics::Metrics,
-        model::{Nick, Room},
+        model::{Nick, PeerName, Room},
         task,
     },
     engine::{
-        api::{
-            Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
-        },
-        boards::Boards,
-        direct::Mail,
-        directory::{Directory, Seen},
+        api::{Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
         meeting::Meeting,
         pairing::Pairing,
         paths::{self, Paths},
         peering::Connections,
-        pulse::Pulse,
-        rooms::{Context, Rooms},
-        settings::{Config, Grantee},
-        transfers::Transfers,
+        room_members::RoomMembers,
+        settings::Config,
         tunnels::Tunnels,
     },
     net::{
@@ -142,32 +122,19 @@ pub(crate) struct Node {
     connections: Connections,
     /// Looks for other ways to a peer when a connection carries little or nothing.
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
-    /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
-    rooms: Box<Rooms>,
-    /// The large payloads, which do not fit into a message, so that peers fetch them separately.
-    large_values: LargePayloads,
-    /// The links between leaves and their hub.
-    leaves: LeafLinks,
-    /// Detects silent members quickly, with `--offline-after`.
-    pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
+    rooms: OptionalRooms,
     /// The round trips that clients have asked to measure.
     pings: Optional<Pings, { features::CONTROL.is_built as usize }>,
     /// Counts the bytes received and sent.
     traffic: transport::traffic::Traffic,
-    /// The peers that the node has seen, so that their names still work while they are offline.
-    seen: Seen,
     /// The peers that the user has paired with, and the stored permissions.
     contacts: Contacts,
     /// Makes two nodes contacts by a short code.
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
     /// Finds peers through the mainline DHT.
     meeting: Meeting,
-    /// Direct messages.
-    mail: Optional<Mail, { features::MAIL.is_built as usize }>,
-    /// NAT traversal.
+    /// NAT traversal. Boxed, because a debug build keeps many copies of a node on its stack.
     traversal: Box<Traversal>,
-    /// Sends files to single peers, and receives files.
-    transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     /// The Kademlia DHT, in which the members of a room find each other.
     dht: Dht,
     /// The services that this node offers as a relay.
@@ -176,8 +143,6 @@ pub(crate) struct Node {
     throttling: Optional<Throttling, { throttling::IS_BUILT as usize }>,
     /// Connects local sockets to the ports and services of peers.
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
-    /// The tags and jobs of this node and of other members.
-    boards: Optional<Boards, { features::EXEC.is_built as usize }>,
     /// The current configuration, and its reloading.
     reloads: Reloads,
     /// The user's choices that outlast a restart: the nickname, the rooms and the use of the mainline DHT.
@@ -204,8 +169,6 @@ struct Api {
     faults: FaultList,
     /// Schedules the checks that update `faults`.
     review: FaultReview,
-    /// The state of the readiness probe.
-    readiness: Readiness,
     shutdown: Shutdown,
 }
 
@@ -220,7 +183,6 @@ impl Api {
             started,
             faults: faults.clone(),
             review: FaultReview::new(started),
-            readiness: Readiness::new(started),
             shutdown: Shutdown::default(),
         }
     }
@@ -233,7 +195,7 @@ pub(crate) enum StartFault {
     Listen { addr: Multiaddr, why: String },
     #[error("cannot set up the transport: {0}")]
     Transport(String),
-    #[error("cannot join room '{room}': {why}{}", membership::join_hint(why))]
+    #[error("cannot join room '{room}': {why}{}", rooms::join_hint(why))]
     Room { room: Room, why: Refusal },
 }
 
@@ -265,23 +227,16 @@ impl Node {
         });
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread_budget(budget);
-        let remembered = Remembered::open(config);
-        let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| nick_of(&local));
+        let choices = Choices::open(config, nick_of(&local));
         let event_bus = EventBus::default();
         let (mut handle, inbox) = Handle::new(event_bus.clone());
         handle.faults = config.faults.clone();
-        // The paths of the state files, if the node has any.
-        let kept = config.kept.as_ref();
-        let transfer_dirs = kept.map(|kept| [&*kept.transfers, &*kept.files]);
         let faults = &config.faults;
         let now = Instant::now();
-        let mut seen = Seen::default();
-        let mail = Optional::new(|| Mail::new(settings::mail(config), &mut seen, &key, &streams, &event_bus));
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
-        let rooms =
-            Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
-        let large_values = LargePayloads::new(config, &rooms, &streams, now);
-        let handle = handle.with_largest_payload(large_values.max_large_payload_bytes());
+        let rooms = Optional::new(|| {
+            RoomServices::open(config, &key, choices.nick(), &streams, &event_bus, &mut handle)
+        });
         let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
         let bootstrap = without_self(&config.bootstrap, local);
@@ -293,26 +248,19 @@ impl Node {
             browsers,
             connections: Connections::from_settings(peering, local, bootstrap, &streams, now, given_up),
             paths,
-            rooms: Box::new(rooms),
-            large_values,
-            leaves: LeafLinks::new(kept, &key, &handle, &streams, now),
-            pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
+            rooms,
             pings: Optional::new(|| Pings::new(&streams)),
             traffic,
-            seen,
-            contacts: Contacts::open(kept, faults),
+            contacts: Contacts::open(config.kept.as_ref(), faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting,
-            mail,
             traversal: Box::new(traversal),
-            transfers: Optional::new(|| Transfers::new(transfer_dirs, &streams, &event_bus, faults)),
             dht: Dht::new(config, local, &streams),
             relaying: Relaying::new(&streams, config),
             throttling: Optional::new(|| Throttling::new(&streams)),
             tunnels,
-            boards: Optional::new(|| boards::open(config, now)),
             reloads: Reloads::new(config),
-            choices: Choices::new(remembered, config),
+            choices,
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
@@ -324,21 +272,19 @@ impl Node {
 
     /// Starts listening, joins the rooms, and restores the state of earlier runs.
     fn start_subsystems(&mut self, config: &Config) -> Result<(), StartFault> {
-        let local = *self.swarm.local_peer_id();
-        // The abridgers are the codecs with which connections shorten the messages of each room.
-        let abridgers = self.rooms.membership().abridgers();
-        self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
         self.dht.begin(self.exposure.is_relay(), &self.swarm, &self.connections);
         if let Some(sender) = self.throttling.get().and_then(Throttling::report_sender) {
             self.swarm.behaviour_mut().set_throttle_reports(sender);
         }
         self.guess_networks();
         self.listen(config)?;
-        self.rooms.begin();
         self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
-        self.join_at_start(config)?;
+        self.with_rooms(|rooms, node| rooms.begin(config, node)).transpose()?;
+        if config.nick.is_some() {
+            self.choices.set_nick(config.nick.as_ref());
+        }
         self.with_contacts(Contacts::begin);
-        self.poll_leaves(Instant::now());
+        self.with_rooms(|rooms, node| rooms.poll_leaves(Instant::now(), node));
         Ok(())
     }
 
@@ -365,31 +311,25 @@ impl Node {
     /// If the history's disk is missing or does not respond, returns a channel that closes when the disk is
     /// available.
     pub(crate) fn missing_disk(&self) -> Option<async_channel::Receiver<()>> {
-        self.rooms.log().missing_disk()
+        self.rooms.get()?.missing_disk()
     }
 
     /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
     pub(crate) async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
-        self.mail.with(|mail| mail.begin(&mut self.rooms));
-        // The short-lived node of a shell command may have received file offers without showing them to
-        // anybody.
-        if features::PAIRING.is_built && self.choices.remembered().is_interactive() {
-            self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
-        }
+        self.with_rooms(|rooms, node| rooms.on_started(node));
         // Restart the timer, so that the time since the node was created is not mistaken for sleep.
         self.timer = Timer::new(Instant::now(), SystemTime::now());
         let mut events_since_yield = 0;
         let mut work_since_yield = Duration::ZERO;
         loop {
             self.poll();
-            // A `quit` command returns here once it no longer waits for peers to fetch this node's large
-            // payloads.
-            if let Some(request) = self.large_values.take_ready_quit() {
-                self.api.shutdown.on_quit(request.answer);
-                if self.api.shutdown.may_begin(&self.api.event_bus) {
-                    break;
-                }
+            // A `quit` command waits until peers have fetched this node's large payloads.
+            if !self.rooms.get().is_some_and(|rooms| rooms.is_handing_over())
+                && self.api.shutdown.take_quit()
+                && self.api.shutdown.may_begin(&self.api.event_bus)
+            {
+                break;
             }
             // The connections are other tasks on the same executor, and must run even if this task is never
             // idle. The yield comes after the poll, so that a client gets the warnings of a command before
@@ -421,11 +361,6 @@ impl Node {
     fn dispatch(&mut self, event: LoopEvent) {
         match event {
             LoopEvent::Swarm(event) => self.on_swarm(*event),
-            LoopEvent::Request(request) if matches!(request.command, Command::Quit) => {
-                // The command is held back until peers have fetched the large payloads that this node has
-                // published.
-                self.large_values.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
-            }
             LoopEvent::Request(request) => self.on_request(request),
             LoopEvent::Internal(request, client) => self.on_internal_request(request, client),
             LoopEvent::Connection(event) => self.on_connection_event(event, Instant::now()),
@@ -434,41 +369,22 @@ impl Node {
                 .with(|paths| paths.on_event(event, &self.connections, &mut self.swarm, Instant::now())),
             LoopEvent::Reread(read) => self.on_reread(read),
             LoopEvent::Traversal(event) => self.on_traversal(event),
-            LoopEvent::Transfers(event) => {
-                let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                self.transfers.with(|transfers| {
-                    transfers.update_routes(&self.connections.table, directory);
-                    transfers.on_event(event, directory)
-                })
-            }
-            LoopEvent::Rooms(result) => self.on_rooms(result),
-            LoopEvent::Blobs(event) => {
-                self.large_values.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
-            }
-            LoopEvent::Mail(input) => self.mail.with(|mail| {
-                mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
-            }),
+            LoopEvent::Rooms(event) => _ = self.with_rooms(|rooms, node| rooms.on_event(event, node)),
             LoopEvent::Attestation(caller, stream) => {
                 self.relaying.on_attestation(caller, stream, self.swarm.behaviour(), &self.connections.table)
             }
             LoopEvent::Tunnel(caller, stream) => {
-                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &*self.rooms))
+                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, members(&self.rooms)))
             }
             LoopEvent::Service(request) => {
                 let limits = &self.reloads.config().relay_limits;
                 self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
             }
             LoopEvent::Throttling(event) => self.on_throttling(event),
-            LoopEvent::Pulse(event) => {
-                self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
-            }
-            LoopEvent::Leaves(event) => {
-                self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
-            }
             LoopEvent::Pairing(event) => self.on_pairing(event),
             LoopEvent::Meeting(event) => self.meeting.on_event(event, Instant::now()),
             LoopEvent::Dht(event) => self.on_dht(event),
-            LoopEvent::Snapshot(request) => snapshot::answer(self, request),
+            LoopEvent::Snapshot(request) => rooms::snapshot::answer(self, request),
             LoopEvent::Ping(ping) if features::CONTROL.is_built => self.on_ping_ended(&ping, Instant::now()),
             LoopEvent::Ping(_) | LoopEvent::Timer => {}
         }
@@ -481,11 +397,11 @@ impl Node {
     fn read_clocks(&mut self, now: Instant) {
         let wall = SystemTime::now();
         let _entered = Account::Node.enter();
-        self.rooms.set_clocks(wall, now);
-        if self.timer.has_slept(now, wall) {
+        let has_slept = self.timer.has_slept(now, wall);
+        self.rooms.with(|rooms| rooms.set_clocks(wall, now, has_slept));
+        if has_slept {
             self.connections.on_wake(now);
-            self.rooms.on_wake(now);
-            self.rooms.review_expiries();
+            self.contacts.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
     }
@@ -495,18 +411,15 @@ impl Node {
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
-        pressure::poll(&mut self.swarm.behaviour_mut().mesh, &mut self.rooms, &mut self.large_values, now);
-        self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
+        self.with_rooms(|rooms, node| rooms.poll_first(now, node));
         self.poll_listening(now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         self.poll_pairing(now);
         self.poll_relayed_contacts();
         self.connections.is_strained =
-            self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
+            self.timer.is_starved(now) || self.rooms.get().is_some_and(|rooms| rooms.is_strained());
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());
         self.api.today.update(self.timer.wall_clock());
-        Account::Mail.switch();
-        self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
         self.paths.with(|paths| {
@@ -519,8 +432,8 @@ impl Node {
             )
         });
         Account::Discovery.switch();
-        if !self.leaves.is_only_leaf() {
-            self.dht.poll(&*self.rooms, &mut self.swarm, &mut self.connections, now);
+        if !self.is_only_leaf() {
+            self.dht.poll(members(&self.rooms), &mut self.swarm, &mut self.connections, now);
         }
         self.poll_meeting(now);
         Account::Nat.switch();
@@ -528,31 +441,16 @@ impl Node {
         Account::Tunnels.switch();
         if let Some(tunnels) = self.tunnels.get_mut() {
             tunnels.set_seeking(self.meeting.is_on());
-            tunnels.poll(&*self.rooms, now);
+            tunnels.poll(members(&self.rooms), now);
         }
-        self.poll_boards(now);
-        // The rooms need this node's addresses only when they announce it to the other members.
-        let addrs = if self.rooms.membership().is_announcement_due(now) {
-            self.browsers.with_webtransport_entry(self.connectivity().addresses_for_peers())
-        } else {
-            Vec::new()
-        };
-        // Large payloads are polled twice: they pass confirmations to the rooms, and the rooms then pass
-        // references to large payloads back.
-        Account::Payloads.switch();
-        self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
-        self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
-        self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
+        self.with_rooms(|rooms, node| rooms.poll(now, node));
         Account::Node.switch();
-        self.poll_leaves(now);
-        self.leaves.report_links(&self.rooms, now);
-
         self.poll_faults(now);
     }
 
     fn poll_meeting(&mut self, now: Instant) {
         let mut cx = meeting::Context {
-            rooms: &*self.rooms,
+            rooms: members(&self.rooms),
             contacts: self.contacts.stored(),
             pairing: self.pairing.get(),
             exposure: &self.exposure,
@@ -570,38 +468,66 @@ impl Node {
         let book = &mut self.connections.book;
         let metrics = &mut self.api.metrics;
         if let Some((room, peers)) =
-            self.dht.on_event(event, &*self.rooms, &mut self.swarm, book, metrics, now)
+            self.dht.on_event(event, members(&self.rooms), &mut self.swarm, book, metrics, now)
         {
             self.on_providers(&room, peers, now);
         }
     }
 
-    /// Runs an operation of the rooms, and then handles the events that it has caused.
-    fn in_rooms<T>(&mut self, run: impl FnOnce(&mut Rooms, &mut Context<'_>) -> T) -> T {
-        let _entered = Account::Rooms.enter();
-        let Api { metrics, stats, .. } = &mut self.api;
-        let mesh = &mut self.swarm.behaviour_mut().mesh;
-        let ip_of = |peer: &PeerId| self.connections.table.ip_of(peer);
-        self.rooms.set_clocks(SystemTime::now(), Instant::now());
-        let result = run(&mut self.rooms, &mut Context { mesh, metrics, stats, ip_of: &ip_of });
-        self.on_room_events();
-        result
+    /// Borrows the rooms, if this build has them, and the parts of the node that they use.
+    #[inline(always)]
+    fn split(&mut self) -> (Option<&mut RoomServices>, Parts<'_>) {
+        let Node {
+            swarm,
+            browsers,
+            connections,
+            contacts,
+            meeting,
+            dht,
+            tunnels,
+            choices,
+            exposure,
+            api,
+            ..
+        } = self;
+        let config = self.reloads.config_mut();
+        let traversal = &mut self.traversal;
+        let parts = Parts {
+            config,
+            swarm,
+            browsers,
+            connections,
+            contacts,
+            meeting,
+            traversal,
+            dht,
+            tunnels,
+            choices,
+            exposure,
+            api,
+        };
+        (self.rooms.get_mut().map(|rooms| &mut **rooms), parts)
+    }
+
+    fn parts(&mut self) -> Parts<'_> {
+        self.split().1
+    }
+
+    /// Runs an operation of the rooms. Returns `None` in a build without them.
+    #[inline(always)]
+    fn with_rooms<T>(&mut self, run: impl FnOnce(&mut RoomServices, &mut Parts<'_>) -> T) -> Option<T> {
+        let (rooms, mut parts) = self.split();
+        Some(run(rooms?, &mut parts))
     }
 
     /// Runs an operation of the contacts, with the subsystems that it needs.
     fn with_contacts<T>(&mut self, run: impl FnOnce(&mut Contacts, &mut contacts::Context<'_>) -> T) -> T {
-        let mut cx = contacts::Context {
-            config: self.reloads.config_mut(),
-            rooms: &mut self.rooms,
-            leaves: &self.leaves,
-            seen: &mut self.seen,
-            tunnels: &mut self.tunnels,
-            transfers: &mut self.transfers,
-            connections: &mut self.connections,
-            swarm: &mut self.swarm,
-            exec_warning: self.boards.get().map(Boards::warning),
+        let (rooms, mut parts) = self.split();
+        let hooks: &mut dyn ContactHooks = match rooms {
+            Some(rooms) => rooms,
+            None => &mut NoRooms,
         };
-        run(&mut self.contacts, &mut cx)
+        parts.with_contacts(hooks, run)
     }
 
     /// Starts listening on the configured addresses. Only a permanent error fails the start; others are
@@ -658,27 +584,39 @@ impl Node {
         Connectivity::new(&self.swarm, &self.connections, &self.traversal, &self.exposure)
     }
 
-    fn devices(&self) -> DeviceView<'_> {
-        DeviceView::new(&self.rooms, &self.connections.table, &self.leaves, &self.api.faults)
+    fn members(&self) -> &dyn RoomMembers {
+        members(&self.rooms)
     }
 
-    /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running
-    /// client.
-    fn has_permissions(&self, grantee: &Grantee) -> bool {
-        self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(grantee))
-            || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
-            || self.contacts.stored().has_grants(grantee)
+    fn is_only_leaf(&self) -> bool {
+        self.rooms.get().is_some_and(|rooms| rooms.is_only_leaf())
+    }
+
+    /// Returns the name to show for a peer.
+    fn name_of(&self, peer: &PeerId) -> Option<Nick> {
+        match self.rooms.get() {
+            Some(rooms) => rooms.name_of(peer),
+            None => self.contacts.stored().list().name_of(peer),
+        }
+    }
+
+    /// Resolves the name of a single peer.
+    fn recipient(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
+        match self.rooms.get_mut() {
+            Some(rooms) => rooms.directory().recipient(name),
+            None => self.contacts.stored().resolve(name),
+        }
     }
 
     fn who_am_i(&self) -> WhoAmI {
         WhoAmI {
             peer: *self.swarm.local_peer_id(),
-            nick: self.rooms.membership().nick().clone(),
+            nick: self.choices.nick().clone(),
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
             no_webtransport: self.browsers.webtransport_obstacle(),
-            rooms: self.rooms.membership().room_names().to_vec(),
+            rooms: self.members().joined().to_vec(),
         }
     }
 
@@ -690,34 +628,15 @@ impl Node {
             connections: self.swarm.network_info().connection_counters().num_established(),
             known: self.connections.book.len() as u32,
             routes: self.dht.routing_table_size() as u32,
-            history_bytes: self.rooms.log().history_bytes().try_into().unwrap_or(u32::MAX),
+            history_bytes: self
+                .rooms
+                .get()
+                .map_or(0, |rooms| rooms.history_bytes())
+                .try_into()
+                .unwrap_or(u32::MAX),
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }
-    }
-
-    fn check_ready(&mut self) -> Result<(), Refusal> {
-        let bootstraps = &self.connections.bootstraps;
-        self.api.readiness.check(self.reloads.config(), &self.rooms, bootstraps, Instant::now())
-    }
-
-    /// Works out the advice of `warren status`.
-    fn diagnosis(&mut self, gravest_fault: Option<&ActiveFault>, leaf_alerts: &LeafAlerts) -> Diagnosis {
-        let mut diagnosis = diagnosis::diagnose(diagnosis::Sources {
-            connectivity: self.connectivity(),
-            rooms: &self.rooms,
-            meeting: &self.meeting,
-            leaves: &self.leaves,
-            leaf_alerts,
-            listen: &self.reloads.config().listen,
-            contacts: self.contacts.stored(),
-            proxy_advice: self.paths.get().and_then(Paths::advice),
-            gravest_fault,
-        });
-        if let Some(uplinks) = self.traversal.uplinks() {
-            diagnosis.uplinks = uplinks.infos();
-        }
-        diagnosis
     }
 }
 

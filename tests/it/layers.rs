@@ -18,6 +18,21 @@ const CRATES: [&str; 3] = ["base", "gossip", "net"];
 /// The parts of `engine` that may see the whole `Config`. Subsystems get their own settings.
 const CONFIGURED: [&str; 3] = ["node", "settings", "state_dir"];
 
+/// The modules of `engine` that stand on the rooms, and so may import each other. All others ask the rooms
+/// through `engine::room_members`.
+const ABOVE_BORDER: [&[&str]; 10] = [
+    &["backup"],
+    &["blobs"],
+    &["boards"],
+    &["direct"],
+    &["directory"],
+    &["leaves"],
+    &["node", "rooms"],
+    &["pulse"],
+    &["rooms"],
+    &["transfers"],
+];
+
 /// The names in a path from the crate's root. For another crate than the main one, the first is that crate's name.
 type Path = Vec<String>;
 
@@ -109,6 +124,18 @@ fn networking_knows_no_rooms() {
         let names = lines.filter_map(|line| line.split(['.', ' ']).next());
         let own: Vec<&str> = names.filter(|name| name.starts_with("warren")).collect();
         assert_eq!(own, allowed, "{name}");
+    }
+}
+
+#[test]
+fn nothing_below_the_border_imports_the_rooms() {
+    for (file, line) in [
+        ("src/engine/tunnels/service.rs", "use crate::engine::rooms::Rooms;"),
+        ("src/engine/node/contacts.rs", "use crate::engine::directory::Directory;"),
+        ("src/engine/pairing.rs", "use super::leaves::Leaves;"),
+    ] {
+        let fault = first_fault(file, line);
+        assert!(fault.starts_with(&format!("{file}:1")) && fault.contains("RoomMembers"), "{fault}");
     }
 }
 
@@ -253,6 +280,11 @@ fn is_in_crates(path: &[String]) -> bool {
     path.first().is_some_and(|top| top.starts_with("warren_"))
 }
 
+fn is_above_border(path: &[String]) -> bool {
+    let is_in = |module: &&[&str]| path[1..].iter().take(module.len()).eq(module.iter());
+    path[0] == "engine" && ABOVE_BORDER.iter().any(is_in)
+}
+
 /// Why a module may not import something.
 fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
     let is_among =
@@ -263,6 +295,9 @@ fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
         Some(" by a path of lib.rs; name its folder")
     } else if layer(target) < layer(from) {
         Some(" from a folder above its own")
+    } else if from[0] == "engine" && !is_above_border(from) && is_above_border(target) && target[1] != "node"
+    {
+        Some(" across the border of the rooms; ask RoomMembers, or move the code to src/engine/node/rooms")
     } else if from[0] == "engine"
         && target == ["engine", "settings", "Config"]
         && !is_among(from.get(1), CONFIGURED)

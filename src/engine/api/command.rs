@@ -6,7 +6,7 @@
 
 mod mode;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -32,7 +32,7 @@ use super::{
 use crate::{
     base::{
         faults::ActiveFault,
-        features,
+        features::{self, Optional},
         model::{
             Content, Data, HistoryExtent, Invitation, Message, MessageId, Nick, Pattern, PeerName, Role,
             Room, Subject, cursor::Cursor, invitation::terms::Terms, roster_name::RosterName,
@@ -41,6 +41,9 @@ use crate::{
     engine::settings::OptionChanges,
     net::{nat::report::NatInfo, transport::traffic::Bytes},
 };
+
+/// Whether this build has members or contacts that can be removed.
+pub(crate) const HAS_REMOVAL: bool = features::PRIVATE.is_built || features::PAIRING.is_built;
 
 /// Selects which messages of the history a frontend wants.
 #[derive(Clone, Debug)]
@@ -119,21 +122,7 @@ pub(crate) enum Command {
     /// Leave a room, and delete what `Leave` keeps.
     Forget(Room),
     /// Join a room only until the requesting client disconnects.
-    Visit {
-        room: Room,
-        /// The inviting peer, if its invitation says that it can be found in the mainline DHT.
-        inviter: Option<PeerId>,
-        /// Whether the client only sends, and reads nothing in the room.
-        sends_only: bool,
-        /// Whether the client wants no messages from now on, except those of the rooms that it follows.
-        mutes_messages: bool,
-        /// Whether to fail unless the room is private.
-        is_private_only: bool,
-        /// Whether the client means a public room, which may then be new to a node that has private rooms.
-        is_public: bool,
-        /// The subject under which the client will publish. A hub reports whether any leaf would receive it.
-        subject: Option<Subject>,
-    },
+    Visit(Visit),
     /// Register the client as a receiver, so that a message that reaches only this client counts as delivered.
     ///
     /// With `own`, the client also receives its own messages as `Event::Said`, in order with all others. With
@@ -285,7 +274,7 @@ impl Command {
                 | Command::Remove { .. }
                 | Command::Leave(_)
                 | Command::Forget(_)
-                | Command::Visit { .. }
+                | Command::Visit(_)
                 | Command::Listen { .. }
                 | Command::Connect(_)
                 | Command::Disconnect(_)
@@ -431,7 +420,7 @@ pub(crate) enum Answer {
     /// To `Command::Roster`, and to `Command::Remove` with a room.
     Roster(IfPrivate<RosterAnswer>),
     /// To `Command::Remove` without a room. The removal may have failed in part.
-    Removal(IfPrivate<Removal>),
+    Removal(Optional<Arc<Removal>, { HAS_REMOVAL as usize }>),
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),
     /// To `Command::Ping`.
@@ -458,6 +447,24 @@ pub(crate) enum Answer {
     },
     /// To `Command::Reload`.
     Reloaded(OptionChanges),
+}
+
+/// A request to be in a room only until the client disconnects.
+#[derive(Clone, Debug)]
+pub(crate) struct Visit {
+    pub(crate) room: Room,
+    /// The inviting peer, if its invitation says that it can be found in the mainline DHT.
+    pub(crate) inviter: Option<PeerId>,
+    /// Whether the client only sends, and reads nothing in the room.
+    pub(crate) sends_only: bool,
+    /// Whether the client wants no messages from now on, except those of the rooms that it follows.
+    pub(crate) mutes_messages: bool,
+    /// Whether to fail unless the room is private.
+    pub(crate) is_private_only: bool,
+    /// Whether the client means a public room, which may then be new to a node that has private rooms.
+    pub(crate) is_public: bool,
+    /// The subject under which the client will publish. A hub reports whether any leaf would receive it.
+    pub(crate) subject: Option<Subject>,
 }
 
 /// Where a reader begins to follow a room.

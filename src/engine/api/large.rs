@@ -45,9 +45,9 @@ impl Handle {
         if features::HAS_LARGE { self.max_large_payload_bytes.max(TEXT_BYTES) } else { TEXT_BYTES }
     }
 
-    /// Sets the maximum size of a large payload that the node holds, in bytes.
-    pub(crate) fn with_largest_payload(self, largest_payload: usize) -> Self {
-        Handle { max_large_payload_bytes: largest_payload, ..self }
+    /// Sets the maximum size of a large payload, in bytes.
+    pub(crate) fn set_largest_payload(&mut self, bytes: usize) {
+        self.max_large_payload_bytes = bytes;
     }
 
     /// Waits until the node has a large payload. This neither blocks nor waits for other commands.

@@ -1,6 +1,6 @@
 //! Combines the libp2p protocols of a node into the one behaviour that its swarm runs.
 //!
-//! The relay server and mDNS are optional. The methods that concern the relay do nothing in a node without
+//! Gossipsub, the relay server and mDNS are optional. The methods that concern the relay do nothing in a node without
 //! one.
 
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub(super) struct Behaviour {
     /// exceeds them.
     pub(super) admission: Admission,
     /// Gossipsub, which carries the messages of rooms.
-    pub(super) mesh: gossip::Behaviour,
+    #[cfg(feature = "rooms")]
+    mesh: gossip::Behaviour,
     /// Identify and ping.
     pub(super) upkeep: upkeep::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
@@ -73,14 +74,13 @@ impl Behaviour {
         }
         let mut admission = Admission::new(handshakes.clone(), max_connections(config));
         admission.set_access(super::settings::access(config));
-        let mut mesh = gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes);
-        mesh.set_metered(config.is_metered);
         let mut upkeep = upkeep::Behaviour::new(&key.public(), &agent, handshakes);
         upkeep.set_names(ExternalNames::new(&config.external), relay_client.resolved_names());
         streams.set_resolved_names(relay_client.resolved_names());
         Self {
             admission,
-            mesh,
+            #[cfg(feature = "rooms")]
+            mesh: mesh(config),
             upkeep,
             relay_client,
             streams,
@@ -195,6 +195,29 @@ impl Behaviour {
     }
 }
 
+/// Access to gossipsub, in a build that has rooms.
+#[cfg(feature = "rooms")]
+impl Behaviour {
+    pub(super) fn mesh(&self) -> Option<&gossip::Behaviour> {
+        Some(&self.mesh)
+    }
+
+    pub(super) fn mesh_mut(&mut self) -> Option<&mut gossip::Behaviour> {
+        Some(&mut self.mesh)
+    }
+}
+
+#[cfg(not(feature = "rooms"))]
+impl Behaviour {
+    pub(super) fn mesh(&self) -> Option<&gossip::Behaviour> {
+        None
+    }
+
+    pub(super) fn mesh_mut(&mut self) -> Option<&mut gossip::Behaviour> {
+        None
+    }
+}
+
 /// Access to the relay server, if this node runs one.
 #[cfg(feature = "relay-server")]
 impl Behaviour {
@@ -216,6 +239,12 @@ impl Behaviour {
     fn relay_server_mut(&mut self) -> Option<&mut relay::server::Behaviour> {
         None
     }
+}
+
+fn mesh(config: &Config) -> gossip::Behaviour {
+    let mut mesh = gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes);
+    mesh.set_metered(config.is_metered);
+    mesh
 }
 
 /// Creates the relay server: a public one, a family's, one for the members of private rooms, or none.

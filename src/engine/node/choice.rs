@@ -20,24 +20,37 @@ use crate::{
     engine::{
         api::{Answer, Refusal},
         meeting::Meeting,
-        rooms::Rooms,
-        settings::{Config, is_lobby},
+        settings::Config,
     },
 };
 
 /// The user's choices, and their files.
 pub(super) struct Choices {
     remembered: Remembered,
-    paired_rooms: Optional<PairedRooms, { features::PAIRING.is_built as usize }>,
+    nick: Nick,
+    /// The nickname of a user who has chosen none.
+    default_nick: Nick,
+    paired_rooms:
+        Optional<PairedRooms, { (features::PAIRING.is_built && features::ROOMS.is_built) as usize }>,
     /// Whether a room may need the mainline DHT, and the user has not chosen since that became known.
     is_mainline_wanted: bool,
 }
 
 impl Choices {
-    /// Opens the file of the paired rooms. `remembered` is open already, because the rooms need its nickname.
-    pub(super) fn new(remembered: Remembered, config: &Config) -> Self {
+    pub(super) fn open(config: &Config, default_nick: Nick) -> Self {
+        let remembered = Remembered::open(config);
+        let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| default_nick.clone());
         let paired_rooms = Optional::new(|| PairedRooms::open(config.kept.as_ref(), &config.faults));
-        Choices { remembered, paired_rooms, is_mainline_wanted: false }
+        Choices { remembered, nick, default_nick, paired_rooms, is_mainline_wanted: false }
+    }
+
+    pub(super) fn nick(&self) -> &Nick {
+        &self.nick
+    }
+
+    /// Whether the user has chosen the nickname.
+    pub(super) fn has_own_nick(&self) -> bool {
+        self.nick != self.default_nick
     }
 
     pub(super) fn remembered(&self) -> &Remembered {
@@ -50,20 +63,8 @@ impl Choices {
     }
 
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
+        self.nick = nick.unwrap_or(&self.default_nick).clone();
         self.remembered.set_nick(nick);
-    }
-
-    /// Records that the user has joined or created a room by a command. Every such command has to call this.
-    pub(super) fn on_chosen(&mut self, room: &Room, rooms: &mut Rooms, config: &Config) {
-        // A room that the configuration lists is not stored as paired, so that deleting its line there still
-        // takes the node out of the room.
-        if rooms.membership().is_private(room) && !config.rooms.contains(room) {
-            self.add_paired_room(room, rooms.membership().room_names());
-        }
-        self.remember_room(room, rooms.membership().room_names());
-        if is_lobby(room) {
-            self.set_lobby_named(true, rooms);
-        }
     }
 
     /// Adds a room to the remembered ones. `joined_rooms` lists all rooms that the node is in.
@@ -87,8 +88,7 @@ impl Choices {
     }
 
     /// Records whether the node is in the lobby because the user chose that room explicitly.
-    pub(super) fn set_lobby_named(&mut self, is_named: bool, rooms: &mut Rooms) {
-        rooms.membership_mut().set_lobby_named(is_named);
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
         self.remembered.set_lobby_named(is_named);
     }
 
@@ -146,42 +146,35 @@ impl Choices {
         is_decided.then_some(is_on)
     }
 
-    /// Handles an invitation which says that `inviter` can be found in the mainline DHT, and warns if that
-    /// DHT is off.
+    /// Handles an invitation which says that `inviter` can be found in the mainline DHT. Returns whether to warn
+    /// the user that this DHT is off.
     pub(super) fn on_mainline_inviter(
         &mut self,
-        room: &Room,
+        public_room: Option<&Room>,
         inviter: PeerId,
         meeting: &mut Meeting,
-        rooms: &mut Rooms,
         config: &Config,
-    ) {
-        if !features::MAINLINE.is_built || inviter == rooms.membership().local() {
-            return;
-        }
-        if !rooms.membership().is_private(room) {
+    ) -> bool {
+        if let Some(room) = public_room {
             meeting.on_invitation(room, inviter);
             self.remembered.set_inviter(room, inviter);
         }
         if meeting.is_on() {
-            return;
+            return false;
         }
         meeting.on_needed();
         self.is_mainline_wanted = true;
         // A terminal asks the user instead, unless the choice is made.
-        let will_ask_user =
-            self.remembered.is_interactive() && self.mainline_choice(meeting, config).is_none();
-        if !will_ask_user {
-            rooms.membership_mut().report(format!(
-                "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
-                 --mainline or /mainline on turns it on"
-            ));
-        }
+        !self.remembered.is_interactive() || self.mainline_choice(meeting, config).is_some()
     }
 
     /// Reads the file `remembered` if it has just become readable, and returns whether it has.
     pub(super) fn take_recovered_remembered(&mut self) -> bool {
-        features::HISTORY.is_built && self.remembered.take_recovered()
+        let is_recovered = features::HISTORY.is_built && self.remembered.take_recovered();
+        if is_recovered && let Some(nick) = self.remembered.nick() {
+            self.nick = nick;
+        }
+        is_recovered
     }
 
     /// Reads the file `paired-rooms` if it has just become readable, and returns whether it has.
@@ -196,9 +189,8 @@ impl Choices {
 
     /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
     /// learns the rooms.
-    pub(super) fn after_writes(&self, answer: Reply, rooms: &mut Rooms) -> Reply {
+    pub(super) fn after_writes(&self, answer: Reply, keys_written: Option<Written>) -> Reply {
         let Some(paired) = self.paired_rooms.get() else { return answer };
-        let keys_written = rooms.membership_mut().keys_written();
         // A failed write is reported as a fault, and the node is in the room anyway.
         let reports_failure = false;
         after_writes(
@@ -242,21 +234,21 @@ mod tests {
 
     use super::*;
     use crate::{
-        engine::node::tests::{config, rooms},
-        tests::room,
+        engine::node::tests::config,
+        tests::{nick, room},
     };
 
     /// Returns the choices of a new node, and a meeting without a socket, which therefore stays off.
     fn start(config: &Config) -> (Choices, Meeting) {
         let meeting = Meeting::new(&Keypair::generate_ed25519(), None, Instant::now(), &config.faults);
-        (Choices::new(Remembered::open(config), config), meeting)
+        (Choices::open(config, nick("ada")), meeting)
     }
 
     #[test]
     fn a_marked_invitation_asks_for_the_dht_until_the_user_chooses() {
         let config = config();
         let (mut choices, mut meeting) = start(&config);
-        choices.on_mainline_inviter(&room("den"), PeerId::random(), &mut meeting, &mut rooms(), &config);
+        assert!(choices.on_mainline_inviter(Some(&room("den")), PeerId::random(), &mut meeting, &config));
         assert!(choices.is_mainline_wanted && meeting.is_needed());
         assert_eq!(choices.mainline_choice(&meeting, &config), None);
 
@@ -266,35 +258,11 @@ mod tests {
     }
 
     #[test]
-    fn the_own_mark_asks_for_nothing() {
-        let config = config();
-        let (mut choices, mut meeting) = start(&config);
-        let mut rooms = rooms();
-        choices.on_mainline_inviter(
-            &room("den"),
-            rooms.membership().local(),
-            &mut meeting,
-            &mut rooms,
-            &config,
-        );
-        assert!(!choices.is_mainline_wanted && meeting.invitation_targets().is_empty());
-    }
-
-    #[test]
     fn without_discovery_the_dht_is_refused_and_the_user_is_not_asked() {
         let config = Config { no_discovery: true, ..config() };
         let (mut choices, mut meeting) = start(&config);
         assert!(matches!(choices.choose_mainline(true, &mut meeting, &config), Err(Refusal::Mainline(_))));
         assert_eq!(choices.remembered().mainline(), None);
         assert_eq!(choices.mainline_choice(&meeting, &config), Some(false));
-    }
-
-    #[test]
-    fn a_public_room_is_remembered_but_not_paired() {
-        let config = Config { remembers: true, ..config() };
-        let (mut choices, _) = start(&config);
-        choices.on_chosen(&room("lobby"), &mut rooms(), &config);
-        assert_eq!(choices.remembered().rooms(), [room("lobby")]);
-        assert!(choices.remembered().is_lobby_named() && choices.paired_rooms().is_empty());
     }
 }

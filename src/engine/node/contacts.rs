@@ -4,18 +4,22 @@
 //! operate this node. [`Contacts`] combines the stored permissions with those of the configuration, and hands
 //! the result to the subsystems that enforce them.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
 
-use super::{behaviour::Behaviour, leaf_links::LeafLinks, reload::apply_access_lists};
+use super::{behaviour::Behaviour, contact_hooks::ContactHooks, settings};
 use crate::{
     base::{
-        faults::FaultList,
+        clocks::{
+            SteadyClock,
+            ntp::{MARKER_FILES, Ntp},
+        },
+        faults::{FaultList, Kind, faults},
         features::{self, Optional},
         logs,
-        model::{Nick, Room, leaf},
+        model::{Nick, Room, Timestamp, leaf},
     },
     engine::{
         api::{
@@ -23,17 +27,14 @@ use crate::{
             roster::{LeafAccess, Removal},
         },
         contacts::Paired,
-        directory::{Directory, Seen, leaves::LeafList},
         limits,
         peering::Connections,
-        rooms::Rooms,
         settings::{
             Config, FileRule, Grantee, Kept, Service, TunnelConfig,
             contacts::{self, ContactList, Grant, Permission},
             expiry::{Expiry, Reading},
             naming::Naming,
         },
-        transfers::Transfers,
         tunnels::{Tunnels, lan},
     },
     net::connections::address_book::Book,
@@ -44,20 +45,18 @@ pub(super) struct Contacts {
     paired: Paired,
     /// The hub of a room that this node, a leaf, is not in at present. Its permissions are suspended.
     absent_hub: Option<PeerId>,
+    /// The running time, by which permissions expire.
+    steady: SteadyClock,
+    ntp: Ntp,
 }
 
 /// The subsystems that resolve names for [`Contacts`], and those that enforce its permissions.
 pub(super) struct Context<'a> {
     pub(super) config: &'a mut Config,
-    pub(super) rooms: &'a mut Rooms,
-    pub(super) leaves: &'a LeafLinks,
-    pub(super) seen: &'a mut Seen,
+    pub(super) rooms: &'a mut dyn ContactHooks,
     pub(super) tunnels: &'a mut Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
-    pub(super) transfers: &'a mut Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     pub(super) connections: &'a mut Connections,
     pub(super) swarm: &'a mut Swarm<Behaviour>,
-    /// The warning for a user who permits jobs, if there is one.
-    pub(super) exec_warning: Option<&'static str>,
 }
 
 /// Whom [`Contacts::holders`] describes.
@@ -70,39 +69,32 @@ enum Listing {
 }
 
 impl Context<'_> {
-    fn directory(&mut self) -> Directory<'_> {
-        Directory::new(self.rooms, self.leaves, self.seen)
-    }
-
-    fn read_clocks(&self) -> Reading {
-        let clocks = self.rooms.clocks();
-        Reading {
-            time_ms: clocks.time().ms().cast_signed(),
-            is_confirmed: clocks.is_set_by_ntp(),
-            steady: clocks.steady(),
-        }
-    }
-
-    /// Cancels the file transfers from a grantee that were accepted automatically, and that the user would
-    /// have to accept now.
-    fn cancel_automatic_transfers(&mut self, grantee: &Grantee) {
-        let cancels_all = false;
-        self.transfers.with(|transfers| transfers.cancel(grantee, cancels_all, self.rooms));
-    }
-
-    /// Closes all tunnels and transfers with a peer. Also forgets that the user has addressed the peer,
-    /// because such a peer may write to this node even without a common room.
+    /// Closes all tunnels and transfers with a peer.
     fn cut_off(&mut self, peer: PeerId) {
         self.tunnels.with(|tunnels| tunnels.forget(peer));
-        let cancels_all = true;
-        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), cancels_all, self.rooms));
-        self.seen.unaddress(&peer);
+        self.rooms.cut_off(peer);
     }
 }
 
 impl Contacts {
     pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
-        Contacts { paired: Paired::open(kept, faults), absent_hub: None }
+        let steady = SteadyClock::new(0, Instant::now());
+        Contacts { paired: Paired::open(kept, faults), absent_hub: None, steady, ntp: Ntp::default() }
+    }
+
+    /// Counts the time for which the machine has slept.
+    pub(super) fn on_wake(&mut self, now: Instant) {
+        self.steady.on_wake(now);
+    }
+
+    fn read_clocks(&mut self, cx: &Context<'_>, now: Instant) -> Reading {
+        let wall = Timestamp::from_wall(SystemTime::now());
+        self.ntp.poll(&MARKER_FILES, wall, now);
+        Reading {
+            time_ms: cx.rooms.time().ms().cast_signed(),
+            is_confirmed: self.ntp.confirms(wall, now),
+            steady: self.steady.at(now),
+        }
     }
 
     /// Returns the list and its file, for reading.
@@ -114,7 +106,7 @@ impl Contacts {
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
         if features::PAIRING.is_built {
             self.paired.fill_address_book(&mut cx.connections.book, Instant::now());
-            self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
+            self.paired.review_names(&|naming| cx.rooms.members().validity(naming));
             self.review_expiries(cx, Instant::now());
         }
         self.apply(cx);
@@ -151,8 +143,9 @@ impl Contacts {
     }
 
     /// Waits until the file is written.
-    pub(super) async fn flush(&mut self, rooms: &Rooms) {
-        features::run_if(|| features::PAIRING.is_built, self.paired.end(rooms.clocks().steady())).await;
+    pub(super) async fn flush(&mut self) {
+        features::run_if(|| features::PAIRING.is_built, self.paired.end(self.steady.at(Instant::now())))
+            .await;
     }
 
     /// Revokes the permissions that have expired.
@@ -160,11 +153,12 @@ impl Contacts {
         if !self.paired.has_expiring_grants() {
             return;
         }
-        for Grant { to, permission, .. } in self.paired.review_expiries(cx.read_clocks(), now) {
+        let clocks = self.read_clocks(cx, now);
+        for Grant { to, permission, .. } in self.paired.review_expiries(clocks, now) {
             logs::info!("the permission '{permission}' of {to} has expired");
             self.apply(cx);
             if permission == Permission::Files {
-                cx.cancel_automatic_transfers(&to);
+                cx.rooms.cancel_automatic_transfers(&to);
             }
         }
     }
@@ -224,7 +218,7 @@ impl Contacts {
     pub(super) fn end_access(&mut self, peer: PeerId, removal: &mut Removal, cx: &mut Context<'_>) {
         let Holder { name, mut configured, .. } = self.holder(Grantee::Peer(peer), cx);
         removal.connections += cx.tunnels.get().map_or(0, |tunnels| tunnels.connection_count(&peer));
-        removal.transfers += cx.transfers.get().map_or(0, |transfers| transfers.unfinished_count(&peer));
+        removal.transfers += cx.rooms.transfer_count(&peer);
         let mut access = LeafAccess::default();
         self.revoke_leaf(peer, &mut access, cx);
         if let Some(name) = name {
@@ -256,7 +250,7 @@ impl Contacts {
         if !features::PAIRING.is_built {
             return Vec::new();
         }
-        let revoked = self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
+        let revoked = self.paired.review_names(&|naming| cx.rooms.members().validity(naming));
         if self.paired.is_changed {
             self.apply(cx);
         }
@@ -265,7 +259,7 @@ impl Contacts {
                 "the permission '{permission}' of {to} is revoked, since it has lost its name in a roster"
             );
             if *permission == Permission::Files {
-                cx.cancel_automatic_transfers(to);
+                cx.rooms.cancel_automatic_transfers(to);
             }
         }
         revoked
@@ -279,23 +273,22 @@ impl Contacts {
         }
         let list = self.paired.list();
         // The configuration may refer to peers by their contact names, which have to be resolved again.
-        let mut config_names_contacts = false;
-        if features::PAIRING.is_built {
-            config_names_contacts = cx.config.set_contacts(list);
-            cx.rooms.membership_mut().set_contacts(&list.contacts);
-        }
+        let config_names_contacts = features::PAIRING.is_built && cx.config.set_contacts(list);
         let (ports, mut file_rules) = combine_permissions(cx.config, list);
         if let Some(hub) = self.absent_hub {
             file_rules.retain(|rule| rule.from != Grantee::Peer(hub));
         }
         if let Some(tunnels) = cx.tunnels.get_mut() {
             tunnels.set_suspended(self.absent_hub);
-            tunnels.set_config(&ports, cx.config.source.ipv4_grants.clone(), cx.rooms);
+            tunnels.set_config(&ports, cx.config.source.ipv4_grants.clone(), cx.rooms.members());
             tunnels.set_forwards(&cx.config.forwards);
         }
-        cx.transfers.with(|transfers| transfers.configure(&file_rules, cx.rooms));
+        cx.rooms.set_contacts(list, &file_rules);
         if config_names_contacts {
-            apply_access_lists(cx.config, cx.rooms, cx.connections, cx.swarm);
+            apply_access_lists(cx);
+        }
+        if !features::ROOMS.is_built {
+            report_unusable_permissions(list, &cx.config.faults);
         }
     }
 
@@ -377,19 +370,10 @@ impl Contacts {
         cx: &mut Context<'_>,
     ) -> Result<Grantee, Refusal> {
         let (grantee, namings) = self.resolve_grantee(word, cx)?;
-        let membership = cx.rooms.membership();
         match &grantee {
-            Grantee::Peer(peer) if *peer == membership.local() => return Err(Refusal::Itself(*peer)),
-            Grantee::Room(room) if !membership.is_private(room) => {
-                return Err(Refusal::NotPrivate(room.clone()));
-            }
-            Grantee::Room(room) if membership.is_keeper_of(room) || membership.leaf(room).is_some() => {
-                return Err(Refusal::Contact(format!(
-                    "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give \
-                     the permission to a contact or a peer ID"
-                )));
-            }
-            _ => {}
+            Grantee::Peer(peer) if peer == cx.swarm.local_peer_id() => return Err(Refusal::Itself(*peer)),
+            Grantee::Peer(_) => {}
+            Grantee::Room(room) => cx.rooms.check_room(room)?,
         }
         if permissions.contains(&Permission::Files) && !features::TRANSFERS.is_built {
             return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
@@ -402,7 +386,7 @@ impl Contacts {
                 lan::check_permission(subnet).map_err(Refusal::Contact)?;
             }
         }
-        let expiry = duration.map(|duration| Expiry::after(duration, cx.read_clocks()));
+        let expiry = duration.map(|duration| Expiry::after(duration, self.read_clocks(cx, Instant::now())));
         self.paired.grant_while_named(&grantee, permissions, &namings, expiry)?;
         self.review_named_permissions(cx);
         Ok(grantee)
@@ -416,7 +400,7 @@ impl Contacts {
         cx: &mut Context<'_>,
     ) -> Result<Grantee, Refusal> {
         // The word may also be the name of a device that was removed from a roster.
-        let removed = word.parse().ok().and_then(|word| cx.directory().removed_device(&word));
+        let removed = cx.rooms.removed_device(word);
         let grantee = match self.resolve_grantee(word, cx) {
             Ok((grantee, _)) => grantee,
             Err(refusal) => Grantee::Peer(removed.ok_or(refusal)?),
@@ -433,7 +417,7 @@ impl Contacts {
         self.paired.withdraw(&grantee, permissions);
         if had_files {
             self.apply(cx);
-            cx.cancel_automatic_transfers(&grantee);
+            cx.rooms.cancel_automatic_transfers(&grantee);
         }
         let is_revoked = |permission: Permission| permissions.is_empty() || permissions.contains(&permission);
         let mut still_configured = configured_permissions(cx.config, &grantee);
@@ -456,22 +440,14 @@ impl Contacts {
         word: &str,
         cx: &mut Context<'_>,
     ) -> Result<(Grantee, Vec<Naming>), Refusal> {
-        let list = self.paired.list();
-        let contact = || {
-            let name = contacts::name(word).ok()?;
-            let contact = list.called(&name)?;
-            Some(contact.peer)
-        };
         // Parsing succeeds for a peer ID or a room.
         if let Ok(grantee) = word.parse() {
             return Ok((grantee, Vec::new()));
         }
         let name = word.parse().map_err(|_| no_contact(word))?;
-        let (peer, namings) = match contact() {
-            Some(peer) => (peer, Vec::new()),
-            None => cx.directory().grantee(&name, list)?.ok_or_else(|| no_contact(word))?,
-        };
-        cx.directory().check_spelling(&name, &[peer])?;
+        let contact = contacts::name(word).ok().and_then(|name| self.paired.list().called(&name));
+        let found = cx.rooms.grantee(&name, contact.map(|contact| contact.peer), &self.paired)?;
+        let (peer, namings) = found.ok_or_else(|| no_contact(word))?;
         Ok((Grantee::Peer(peer), namings))
     }
 
@@ -532,22 +508,41 @@ impl Contacts {
                 holder.by_name.push(grant.permission.to_string());
             }
             if let Some(expiry) = &grant.expiry {
-                holder.expiring.push((grant.permission, expiry.left(cx.rooms.clocks().steady())));
+                holder.expiring.push((grant.permission, expiry.left(self.steady.at(Instant::now()))));
             }
         }
-        if features::EXEC.is_built
-            && holder.permissions.iter().chain(&holder.configured).any(|permission| permission == "exec")
-        {
-            holder.warning = cx.exec_warning;
-        }
+        cx.rooms.describe(&mut holder);
         if let Grantee::Peer(peer) = &grantee {
-            holder.name = list.get(peer).map(|contact| contact.name.clone());
-            holder.device = cx.rooms.membership().device_name(peer).map(|name| name.whole().clone());
-            holder.leaf = cx.leaves.names_of(peer).map(|(group, name)| format!("{group}/{name}"));
+            holder.name = list.name_of(peer);
             holder.is_connected = cx.connections.table.has(peer);
         }
         holder
     }
+}
+
+/// Applies the lists of allowed and denied peers, and disconnects the peers that may not connect any more.
+pub(super) fn apply_access_lists(cx: &mut Context<'_>) {
+    let Context { config, rooms, connections, swarm, .. } = cx;
+    connections.book.set_access(settings::access(config));
+    rooms.configure_authors(config);
+    swarm.behaviour_mut().admission.set_access(settings::access(config));
+    let admission = &swarm.behaviour().admission;
+    let refused: Vec<PeerId> =
+        swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
+    for peer in refused {
+        logs::info!("disconnecting from {peer}, which may not connect any more");
+        // The peer may have disconnected in the meantime.
+        let _ = swarm.disconnect_peer_id(peer);
+    }
+}
+
+/// Reports a fault while the list has permissions that depend on rooms, in a build without them.
+fn report_unusable_permissions(list: &ContactList, faults: &FaultList) {
+    let needs_rooms = |grant: &Grant| matches!(grant.to, Grantee::Room(_)) || !grant.namings.is_empty();
+    let why = "the stored permissions of rooms and their members give nothing in this build, which has no rooms; \
+               pair with those devices, or revoke the permissions with 'warren allow --undo'";
+    faults!(faults, Kind::Configuration)
+        .set(&"permissions", list.permissions.iter().any(needs_rooms).then(|| why.into()));
 }
 
 /// Returns the configured permissions for tunnels and for files, extended by the stored ones that apply at

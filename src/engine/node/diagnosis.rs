@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libp2p::Multiaddr;
 
-use super::{connectivity::Connectivity, devices::advice_on_leaves, leaf_links::LeafLinks, meeting};
+use super::{connectivity::Connectivity, meeting};
 use crate::{
     base::{
         faults::{ActiveFault, FaultList, Kind, faults},
@@ -17,11 +17,10 @@ use crate::{
         api::{
             Diagnosis, Picture,
             advice::{NOTHING_TO_DO, WaysIn, remedy},
-            devices::LeafAlerts,
         },
         contacts::Paired,
         meeting::Meeting,
-        rooms::{Rooms, members::Members},
+        room_members::RoomMembers,
     },
     net::{
         named_hosts::{HostState, NamedHost},
@@ -32,11 +31,10 @@ use crate::{
 /// The subsystems and facts from which a diagnosis is made.
 pub(super) struct Sources<'a> {
     pub(super) connectivity: Connectivity<'a>,
-    pub(super) rooms: &'a Rooms,
+    pub(super) rooms: &'a dyn RoomMembers,
     /// The subsystem that finds peers through the mainline DHT.
     pub(super) meeting: &'a Meeting,
-    pub(super) leaves: &'a LeafLinks,
-    pub(super) leaf_alerts: &'a LeafAlerts,
+    pub(super) of_rooms: RoomFindings,
     /// The configured listen addresses.
     pub(super) listen: &'a [Multiaddr],
     pub(super) contacts: &'a Paired,
@@ -46,10 +44,23 @@ pub(super) struct Sources<'a> {
     pub(super) gravest_fault: Option<&'a ActiveFault>,
 }
 
+/// What the rooms and the leaves add to a diagnosis.
+#[derive(Default)]
+pub(super) struct RoomFindings {
+    /// The number of online members in all rooms.
+    pub(super) members: usize,
+    pub(super) is_only_leaf: bool,
+    /// Advice about a private room that this node cannot read yet.
+    pub(super) closed_room: Option<String>,
+    /// Advice about leaves that wait for approval, or have been offline for too long.
+    pub(super) leaf_alerts: Option<String>,
+    /// Advice for a hub or a leaf while all hosts that it relies on are up, and while one is down.
+    pub(super) leaf_links: [Option<String>; 2],
+}
+
 /// Returns the state of the named hosts, and the advice. The caller adds the uplinks.
 pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
-    let Sources { ref connectivity, rooms, contacts, meeting, leaves, .. } = sources;
-    let membership = rooms.membership();
+    let Sources { ref connectivity, rooms, contacts, meeting, ref of_rooms, .. } = sources;
     let addrs = connectivity.addresses_for_users();
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
     let best_addr = addrs.iter().find(is_public).or(addrs.first()).cloned();
@@ -57,10 +68,10 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     // These are the named hosts except for members that have invited this node, since members may be offline.
     let needed_hosts: Vec<_> = named.iter().filter(|host| connectivity.relies_on(host)).cloned().collect();
     let verdict = connectivity.verdict();
-    let members = membership.iter().map(|(_, members)| Members::iter(members).count()).sum();
+    let members = of_rooms.members;
     let picture = Picture {
         named: &needed_hosts,
-        room: membership.room_names().first(),
+        room: rooms.joined().first(),
         members,
         peers: connectivity.table().len(),
         verdict,
@@ -73,21 +84,23 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     let is_down = |host: &NamedHost| host.state == HostState::Down;
     let host_down = needed_hosts.iter().find(|host| is_down(host));
     let has_only_contacts = !connectivity.is_relay()
-        && !contacts.list().contacts.is_empty()
-        && membership.room_names().is_empty();
+        && (!features::ROOMS.is_built || !contacts.list().contacts.is_empty())
+        && rooms.joined().is_empty();
     let meeting_advice = meeting::advice(meeting, rooms, contacts, connectivity, has_only_contacts);
     let remaining_step = match host_down {
         Some(host) => Some(remedy(host)),
         // A leaf dials its hub, and nobody has to reach it.
-        None if leaves.is_only_leaf() => None,
-        None => advice_on_closed_room(rooms)
+        None if of_rooms.is_only_leaf => None,
+        None => of_rooms
+            .closed_room
+            .clone()
             .or_else(|| meeting_advice.clone())
             .or_else(|| advice_on_reachability(&sources, &needed_hosts)),
     };
     let findings = Findings {
         proxy: if named.iter().any(is_down) { sources.proxy_advice } else { None },
-        leaf_alerts: advice_on_leaves(sources.leaf_alerts),
-        leaf_links: leaves.advice(host_down.is_some()),
+        leaf_alerts: of_rooms.leaf_alerts.clone(),
+        leaf_links: of_rooms.leaf_links[usize::from(host_down.is_some())].clone(),
         meeting: meeting_advice,
         general: picture.advice(),
         remaining_step,
@@ -157,17 +170,6 @@ impl Findings {
             _ => advice,
         }
     }
-}
-
-/// Returns advice about the first private room that this node cannot read yet.
-fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
-    if !features::PRIVATE.is_built {
-        return None;
-    }
-    let membership = rooms.membership();
-    let is_closed = |room| membership.topic_of(room).is_none() && membership.leaf(room).is_none();
-    let room = membership.room_names().iter().find(|room| is_closed(room))?;
-    Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
 }
 
 /// Returns advice if peers in other networks cannot reach this node. `needed_hosts` are the hosts that it

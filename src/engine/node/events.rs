@@ -8,9 +8,6 @@
 //! - `paths` looks for other ways to a peer.
 //! - `meeting` finds peers in BitTorrent's mainline DHT.
 //! - `exposure` decides whether this node counts as reachable.
-//! - `pulse` detects silent members.
-//! - `mail` carries direct messages.
-//! - `leaves` links leaves to their hub.
 
 use std::{io, net::IpAddr, time::Instant};
 
@@ -23,25 +20,22 @@ use libp2p::{
 
 use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
-    path_events, relaying,
+    path_events, relaying, rooms::members,
 };
 use crate::{
     base::{
         features, logs,
         metrics::{DialOutcome, Metrics},
+        model::Room,
     },
     engine::{
         api::Event,
-        directory::Directory,
         peering::{self, Change, Established},
-        room_members::RoomEvent,
-        rooms,
     },
     net::{
         connections::{
             address_book::Source,
             dial_error,
-            table::AGENT,
             upkeep::{self, EventKind},
         },
         introduction::Introduction,
@@ -135,10 +129,8 @@ impl Node {
 
     fn on_behaviour(&mut self, event: BehaviourEvent, now: Instant) {
         match event {
-            BehaviourEvent::Mesh(event) => {
-                self.large_values.on_mesh(&event, &self.rooms, &self.swarm.behaviour().mesh);
-                self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
-            }
+            #[cfg(feature = "rooms")]
+            BehaviourEvent::Mesh(event) => _ = self.with_rooms(|rooms, node| rooms.on_mesh(event, node)),
             BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
                 EventKind::Identified(info) => self.on_identified(peer, connection, &info, now),
                 EventKind::Pinged(result) => {
@@ -151,7 +143,7 @@ impl Node {
             },
             // A relay is also a STUN server.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { relay, .. }) => {
-                self.ask_peers_for_stun();
+                self.parts().ask_peers_for_stun();
                 self.connections.on_reserved(relay, now);
             }
             #[cfg(feature = "mdns")]
@@ -168,8 +160,7 @@ impl Node {
     }
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
-        relaying::update_member(peer, &self.rooms, self.swarm.behaviour_mut());
-        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
+        self.with_rooms(|rooms, node| rooms.on_established(peer, node));
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
@@ -219,7 +210,7 @@ impl Node {
         }
         self.update_exemption(peer);
         if self.connections.bootstraps.has(&peer) {
-            self.ask_peers_for_stun();
+            self.parts().ask_peers_for_stun();
         }
         self.report_connection(change, peer, addr, is_inbound, is_relayed);
     }
@@ -259,11 +250,11 @@ impl Node {
         if let Some(resolution) = &resolution {
             established.addr = resolution.answered.clone();
         }
-        let change = self.connections.on_established(established, &*self.rooms, &mut self.swarm, now);
+        let change = self.connections.on_established(established, members(&self.rooms), &mut self.swarm, now);
         if features::DNS.is_built
             && let Some(resolution) = resolution
         {
-            self.mail.with(|mail| mail.on_resolved(&resolution, &mut self.rooms, now));
+            self.rooms.with(|rooms| rooms.on_resolved(&resolution, now));
             self.connections.on_resolved(peer, id, resolution, now);
         }
         change
@@ -291,7 +282,7 @@ impl Node {
     /// Handles the closing of a connection while other connections to the peer remain.
     fn on_closed(&mut self, peer: PeerId, id: ConnectionId, now: Instant) {
         if self.connections.table.is_identified(&peer, id) {
-            self.rooms.on_connection_closed(peer, now);
+            self.rooms.with(|rooms| rooms.on_connection_closed(peer, now));
         }
         if let Some(addr) = self.connections.on_closed(peer, id) {
             logs::info!("the connection to {peer} goes through a relay now: {addr}");
@@ -306,7 +297,7 @@ impl Node {
         self.paths
             .with(|paths| path_events::on_lost(paths, peer, &self.connections, self.swarm.behaviour(), now));
         self.connections.on_disconnected(peer, now);
-        self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
+        self.with_rooms(|rooms, node| rooms.on_disconnected(&peer, node));
         self.traversal.on_disconnected(&peer);
         self.api.event_bus.emit(Event::PeerDisconnected { peer, cause });
     }
@@ -332,103 +323,45 @@ impl Node {
                 self.dht.on_dial_failure(*peer, now);
             }
         }
-        if let Some((addr, why)) = self.connections.on_dial_failure(peer, id, error, &*self.rooms, now) {
+        if let Some((addr, why)) =
+            self.connections.on_dial_failure(peer, id, error, members(&self.rooms), now)
+        {
             event_bus.emit(Event::Problem(format!("no connection to {addr}: {why}")));
         }
     }
 
     /// Handles a peer's identify message, which lists its addresses and its protocols.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
-        if !self.connections.table.is_identified(&peer, id) {
-            self.mail.with(|mail| mail.on_connected(peer, now));
-        }
+        let is_first = !self.connections.table.is_identified(&peer, id);
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.contacts.note_addresses(peer, &self.connections.book, now);
-        self.leaves.learn_hub_addresses(peer, &info.listen_addrs, self.connections.book.networks());
-        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
-        // The connection needs no discovery if the peer is only a leaf of this hub, or this node is only a
-        // leaf.
-        let skips_discovery = self.leaves.skips_discovery(&peer, &self.rooms);
-        let behaviour = self.swarm.behaviour_mut();
-        behaviour.streams.on_identified(&peer, id);
-        if info.protocols.contains(&rooms::private::PROTOCOL) && !skips_discovery {
-            self.rooms.membership_mut().on_private_peer(peer);
-        }
-        // The agent version of a warren changes with each start, so that the mesh can detect a restart.
-        if info.agent_version.starts_with(AGENT) {
-            behaviour.mesh.on_program(&peer, id, &info.agent_version);
-            behaviour.mesh.set_peer_metered(&peer, info.is_metered);
-        }
-        if skips_discovery {
+        self.swarm.behaviour_mut().streams.on_identified(&peer, id);
+        let skips_discovery =
+            self.with_rooms(|rooms, node| rooms.on_identified(peer, id, info, is_first, node));
+        if skips_discovery == Some(true) {
             return;
         }
         self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
-        self.dht.on_identified(peer, info, &*self.rooms, &mut self.swarm, &mut self.connections, now);
+        self.dht.on_identified(peer, info, members(&self.rooms), &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
-            relaying::on_relay_found(
-                peer,
-                id,
-                info,
-                &self.rooms,
-                &self.connections,
-                self.swarm.behaviour_mut(),
-            );
+            let is_known = self.contacts.stored().list().get(&peer).is_some()
+                || (features::PRIVATE.is_built && self.rooms.get().is_some_and(|rooms| rooms.lists(&peer)));
+            relaying::on_relay_found(peer, id, info, is_known, &self.connections, self.swarm.behaviour_mut());
             // The relay may just have announced its QUIC address.
-            self.ask_peers_for_stun();
+            self.parts().ask_peers_for_stun();
         }
     }
 
-    /// Passes the result of one of the rooms' streams back to the rooms.
-    pub(super) fn on_rooms(&mut self, result: rooms::StreamResult) {
-        let Api { metrics, stats, .. } = &mut self.api;
-        let mesh = &mut self.swarm.behaviour_mut().mesh;
-        let table = &self.connections.table;
-        let ip_of = |peer: &PeerId| table.ip_of(peer);
-        let cx = &mut rooms::Context { mesh, metrics, stats, ip_of: &ip_of };
-        self.rooms.on_stream(result, |peer| table.has(peer), cx);
-    }
-
-    /// Passes the queued events of the rooms to the other subsystems.
-    pub(super) fn on_room_events(&mut self) {
-        let now = Instant::now();
-        while let Some(event) = self.rooms.membership_mut().next_event() {
-            self.large_values.on_room(&event, &mut self.rooms, now);
-            match &event {
-                // A private room whose key this node lacks is not looked up in the DHT. Its DHT key would be
-                // that of the public room with the same name.
-                RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
-                RoomEvent::Joined(room) => {
-                    relaying::update_members(&self.rooms, &mut self.swarm);
-                    self.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
-                }
-                RoomEvent::Left(room) => {
-                    relaying::update_members(&self.rooms, &mut self.swarm);
-                    self.dht.on_left(room);
-                }
-                RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
-                RoomEvent::Addresses(_, peer, _) => {
-                    self.pulse.with(|pulse| pulse.on_announcement(now));
-                    relaying::on_announcement(*peer, &self.rooms, self.swarm.behaviour_mut());
-                }
-                // A card names the peer's mailbox, which stores its direct messages while it is offline.
-                RoomEvent::Card(peer, card) if features::HAS_LEASES => {
-                    let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                    let seen = directory.see(*peer);
-                    self.mail.with(|mail| mail.on_address_record(seen, card, now));
-                }
-                _ => {}
+    /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
+    /// pairing.
+    pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
+        if let Some(pairing) = self.pairing.get_mut() {
+            for (peer, _) in &peers {
+                pairing.add_possible_host(*peer, Some(name), now);
             }
-            self.connections.on_room(event, &*self.rooms, &mut self.swarm, now);
         }
-        // The member list of a private room may have changed.
-        if self.rooms.membership_mut().take_roster_changed() {
-            self.tunnels.with(|tunnels| tunnels.review(&*self.rooms));
-            self.drop_mail_for_removed();
-            relaying::update_members(&self.rooms, &mut self.swarm);
-            // An owner may have listed this node, to which a family's relay has refused a reservation so far.
-            self.swarm.behaviour_mut().relay_client.retry_connected(now);
-        }
+        self.connections.on_found(name, peers, members(&self.rooms), &mut self.swarm, now);
     }
 
     pub(super) fn on_connection_event(&mut self, event: peering::Event, now: Instant) {
@@ -443,18 +376,13 @@ impl Node {
         // Peers can find this node if it has a reservation at a relay.
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
-        self.connections.poll(&*self.rooms, message_counts, &mut self.swarm, now);
+        self.connections.poll(members(&self.rooms), message_counts, &mut self.swarm, now);
         let news = std::mem::take(&mut self.connections.network_news);
         if news.has_moved {
             self.traversal.on_moved(now);
             self.paths.with(|paths| paths.on_moved(now));
         } else if news.is_address_in_doubt {
             self.traversal.stun.on_listeners_changed();
-        }
-        // While the key of a private room is not confirmed, the rooms need to know which peers may connect
-        // soon and could be asked about it.
-        if self.rooms.membership().private().has_keys_to_confirm() {
-            self.rooms.membership_mut().set_pending_peers(self.connections.pending_peers(now));
         }
     }
 
@@ -504,7 +432,7 @@ impl Node {
     /// Handles a change of the addresses that this node publishes.
     fn on_addresses_changed(&mut self, now: Instant) {
         self.dht.on_moved(now);
-        self.rooms.membership_mut().announce_soon(now);
+        self.rooms.with(|rooms| rooms.announce_soon(now));
     }
 
     /// Runs an operation of NAT traversal, and carries out the actions that it requests.
@@ -532,7 +460,7 @@ impl Node {
             nat::Action::RemoveExternalAddress(addr) => self.swarm.remove_external_address(&addr),
             nat::Action::Announce => self.on_addresses_changed(Instant::now()),
             nat::Action::Uplink(change) if transport::egress::IS_BUILT => {
-                self.ask_peers_for_stun();
+                self.parts().ask_peers_for_stun();
                 if change.has_moved {
                     let now = Instant::now();
                     self.connections.on_other_uplink(&mut self.swarm, now);
@@ -581,33 +509,9 @@ impl Node {
         }
         // Nobody tests `--external`, and peers may know this node only at the relays that it names.
         let is_named_only = self.exposure.has_external_addrs() && !self.exposure.is_relay();
-        let needs_none = self.leaves.is_only_leaf() || (self.connectivity().is_dialable() && !is_named_only);
+        let needs_none = self.is_only_leaf() || (self.connectivity().is_dialable() && !is_named_only);
         let relay_client = &mut self.swarm.behaviour_mut().relay_client;
         relay_client.set_named_only(is_named_only);
         relay_client.want(if needs_none { 0 } else { RESERVATIONS });
-    }
-
-    /// Sends STUN requests to the bootstrap peers and the relays, to learn the address at which they see this
-    /// node.
-    pub(super) fn ask_peers_for_stun(&mut self) {
-        let Self { swarm, connections, traversal, .. } = self;
-        let reservations = swarm.behaviour().relay_client.reservations();
-        // An ordinary member that relays for its private rooms does not count.
-        let is_stun_server = |peer: &PeerId| {
-            connections.bootstraps.has(peer)
-                || (reservations.is_used(peer) && !reservations.is_for_members(peer))
-        };
-        // A connection by name or by IPv6 does not reveal the external IPv4 address, so the IPv4 addresses of
-        // such servers are asked too.
-        let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
-        let connected = connections.table.addresses(is_stun_server).map(|(_, addr)| addr);
-        // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of
-        // its connection are trusted.
-        let announced = connections.table.ips(is_stun_server).flat_map(|(peer, ip)| {
-            let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
-            addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
-        });
-        let by_name = connections.table.quic_by_name(is_stun_server);
-        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(announced).chain(&by_name));
     }
 }

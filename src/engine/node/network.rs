@@ -29,29 +29,30 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn mesh(&self) -> Vec<PeerId> {
-        self.behaviour().mesh.all_mesh().copied().collect()
+        self.behaviour().mesh().map(|mesh| mesh.all_mesh().copied().collect()).unwrap_or_default()
     }
 
     fn is_heard(&self, peer: &PeerId) -> bool {
-        self.behaviour().mesh.is_heard(peer)
+        self.behaviour().mesh().is_some_and(|mesh| mesh.is_heard(peer))
     }
 
     fn ask(&mut self, peer: PeerId) -> bool {
         // `ask` requests a sign of life through gossip. Older versions and other programs do not understand
         // that request, so they are not asked, and get the full time to answer a ping instead.
-        let is_asked = self.behaviour().mesh.acknowledges(&peer);
+        let Some(mesh) = self.behaviour_mut().mesh_mut() else { return false };
+        let is_asked = mesh.acknowledges(&peer);
         if is_asked {
-            self.behaviour_mut().mesh.ask(peer);
+            mesh.ask(peer);
         }
         is_asked
     }
 
     fn take_silent(&mut self) -> Vec<PeerId> {
-        self.behaviour_mut().mesh.take_silent()
+        self.behaviour_mut().mesh_mut().map(|mesh| mesh.take_silent()).unwrap_or_default()
     }
 
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {
-        self.behaviour().mesh.is_taking(peer, connection, Instant::now())
+        self.behaviour().mesh().is_some_and(|mesh| mesh.is_taking(peer, connection, Instant::now()))
     }
 
     fn is_relay_in_use(&self, peer: &PeerId) -> bool {

@@ -10,46 +10,55 @@ mod greeting;
 
 use std::time::Instant;
 
-use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use self::greeting::Greeting;
-use super::{Node, connectivity::Connectivity, membership::describe_invitation, nick_of};
+use super::{
+    Node,
+    choice::Choices,
+    client::{Client, require},
+    connectivity::Connectivity,
+};
 use crate::{
     base::{
         features, files, logs,
-        model::{Role, Room, invitation::terms::Terms},
+        model::{Invitation, Room, invitation::terms::InvitationId},
     },
     engine::{
-        api::{Answer, Command, Event, PairOutcome, PairRequest, Refusal, directions::Directions, reply},
+        api::{Answer, Event, PairOutcome, PairRequest, Refusal, directions::Directions},
         meeting::Meeting,
         pairing::{self, OpenPairing, Partner},
-        rooms::{AwaitedFile, Rooms},
         settings::{Config, MainlineConfig},
     },
     net::scope,
 };
 
+/// The invitation to a private room that one end of a pairing gives the other, if it gives one.
+#[derive(Default)]
+pub(super) struct PairedInvitation {
+    pub(super) invitation: Option<Invitation>,
+    /// The ID by which the invitation is revoked if the pairing ends without using it.
+    pub(super) id: Option<InvitationId>,
+    /// The room, if it was created for the pairing.
+    pub(super) founded: Option<Room>,
+}
+
 impl Node {
     /// Opens a pairing in place of the client's current one. Without a `request`, it only closes the current
     /// one. If the request has a room, the answer waits until the file of private rooms is stored.
-    pub(super) fn pair(
-        &mut self,
-        request: Option<Box<PairRequest>>,
-        client: u32,
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
+    pub(super) fn pair(&mut self, request: Option<Box<PairRequest>>, client: &Client) -> Result<(), Refusal> {
+        require(features::PAIRING)?;
         let has_room = request.as_ref().is_some_and(|request| request.room.is_some());
-        let result = match request {
-            Some(request) => self.open_pairing(*request, client),
-            None if self.withdraw_pairing(client) => Ok(Answer::Done),
-            None => Err(Refusal::Contact("no pairing is open".into())),
+        let answer = match request {
+            Some(request) => self.open_pairing(*request, client.number)?,
+            None if self.withdraw_pairing(client.number) => Answer::Done,
+            None => return Err(Refusal::Contact("no pairing is open".into())),
         };
-        if has_room && result.is_ok() {
-            self.rooms.membership_mut().answer_when_stored(AwaitedFile::PrivateRooms, result, answer);
-        } else {
-            reply(&answer, result);
+        match self.rooms.get_mut() {
+            Some(rooms) if has_room => rooms.answer_when_keys_stored(answer, client),
+            _ => client.answer(answer),
         }
+        Ok(())
     }
 
     /// Closes a client's pairing, and returns whether the client had one.
@@ -65,10 +74,8 @@ impl Node {
     fn close_pairing(&mut self, predicate: &dyn Fn(&OpenPairing) -> bool) -> Option<OpenPairing> {
         let open = self.pairing.get_mut()?.close(predicate)?;
         self.dht.on_left(&open.meeting_point);
-        if let Some((room, id)) = open.request.room.as_ref().zip(open.unused_invitation)
-            && let Err(refusal) = self.rooms.edit_rosters().revoke_invitation(room, id)
-        {
-            logs::warn!("the invitation {id} of a pairing stays open: {refusal}");
+        if let Some((room, id)) = open.request.room.as_ref().zip(open.unused_invitation) {
+            self.rooms.with(|rooms| rooms.revoke_unused_invitation(room, id));
         }
         Some(open)
     }
@@ -120,17 +127,6 @@ impl Node {
         pairing.ask_servers(&servers, &own_addrs, self.connections.book.networks(), now);
     }
 
-    /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
-    /// pairing.
-    pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
-        if let Some(pairing) = self.pairing.get_mut() {
-            for (peer, _) in &peers {
-                pairing.add_possible_host(*peer, Some(name), now);
-            }
-        }
-        self.connections.on_found(name, peers, &*self.rooms, &mut self.swarm, now);
-    }
-
     /// Does the work that an event of the pairing protocol asks for.
     pub(super) fn on_pairing(&mut self, event: pairing::Event) {
         if !features::PAIRING.is_built {
@@ -152,7 +148,7 @@ impl Node {
                 // The pending writes of the files that this pairing has changed.
                 let mut writes = vec![self.contacts.stored().file().written()];
                 if outcome.room.is_some() {
-                    writes.extend(self.rooms.membership_mut().keys_written());
+                    self.rooms.with(|rooms| writes.extend(rooms.keys_written()));
                     writes.extend(self.choices.paired_rooms_written());
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, writes, outcome));
@@ -189,32 +185,16 @@ impl Node {
             let stored = self.contacts.stored();
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
-        let name = own_name(&self.rooms);
-        let mut invitation = None;
-        let mut founded = None;
+        let name = own_name(&self.choices);
+        let mut invited = PairedInvitation::default();
         if let Some(room) = &request.room {
-            // Only the host, which makes the code, may name a new room. If both ends did, each would create
-            // its own.
-            if new_code.is_none() && !self.rooms.membership().is_private(room) {
-                return Err(Refusal::Contact(format!(
-                    "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
-                )));
-            }
-            let (to_room, room_existed) = self.invite(
-                Some(room.clone()),
-                Some(Role::Member),
-                request.roster_name.as_ref(),
-                Terms::PAIRED,
-                client,
-            )?;
-            invitation = Some(to_room);
-            founded = (!room_existed).then(|| room.clone());
+            let is_host = new_code.is_some();
+            let guest = request.roster_name.as_ref();
+            let result =
+                self.with_rooms(|rooms, node| rooms.invite_by_pairing(room, guest, is_host, client, node));
+            invited = result.ok_or(Refusal::NotBuilt(features::ROOMS.noun))??;
         }
-        // The invitation's ID, by which it is revoked if the pairing ends without using it.
-        let unused_invitation = invitation
-            .as_ref()
-            .and_then(|invitation| describe_invitation(invitation, Terms::PAIRED))
-            .map(|issue| issue.id);
+        let PairedInvitation { invitation, id: unused_invitation, founded } = invited;
         let greeting = Greeting::compose(&name, &request.permissions, invitation.as_ref());
         let wait = request.wait;
         self.withdraw_pairing(client);
@@ -273,44 +253,25 @@ impl Node {
         if let Some(warning) = warning {
             outcome.message += &format!("\n{warning}");
         }
-        if let Some(room) = &request.room {
-            self.rooms.on_guest_paired(room, *peer);
-            let is_listed =
-                self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer));
-            if !is_listed
-                && let Some(id) =
-                    self.pairing.get_mut().and_then(|pairing| pairing.take_used_invitation(outcome.number))
-            {
-                // The roster does not list the guest yet, so it still needs the invitation. If this node's
-                // clock is wrong, the invitation is prolonged, or a power cut could lock the guest out.
-                self.rooms.edit_rosters().prolong_paired_invitation(room, id);
-            }
-
+        if let Some(room) = &request.room
+            && let Some(rooms) = self.rooms.get_mut()
+        {
+            let number = outcome.number;
+            rooms.on_guest_paired(room, *peer, || self.pairing.get_mut()?.take_used_invitation(number));
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
-            // The other end has chosen the room. Its members must not get the permissions that this node has
-            // given to that name, unless this node is in that very room already. `remote_refusal` makes that
-            // check for commands from the web page and from operators, and is reused here.
-            let membership = self.rooms.membership();
-            let known =
-                invitation.secret.as_ref().and_then(|secret| membership.private().name_by_id(&secret.room));
-            let is_joined = known.is_some_and(|room| membership.room_names().contains(&room));
-            if let Some(refusal) = self.remote_refusal(&Command::Accept(invitation.clone()))
-                && !is_joined
-            {
-                return Err(refusal);
-            }
-            if let Some(secret) = &invitation.secret {
-                self.rooms.on_paired(secret.room, *self.swarm.local_peer_id());
-            }
-            let room = self.accept(invitation)?;
-            self.rooms.membership_mut().open_when_stored();
-
+            let accepted = self.with_rooms(|rooms, node| rooms.accept_paired(invitation, node));
+            let room = accepted.ok_or(Refusal::NotBuilt(features::ROOMS.noun))??;
             outcome.message += &format!("you are admitted to the private room {room}");
             outcome.room = Some(room);
+        } else if !features::ROOMS.is_built && greeting.has_invitation() {
+            outcome.message += &format!(
+                "\nthe room that {name} offers is not joined: this warren was built without {}",
+                features::ROOMS.noun
+            );
         }
         Ok(())
     }
@@ -347,12 +308,10 @@ fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Confi
 }
 
 /// Returns the nickname if the user has chosen one, and otherwise the name of this machine.
-fn own_name(rooms: &Rooms) -> String {
-    let nick = rooms.membership().nick();
+fn own_name(choices: &Choices) -> String {
     match files::host_name() {
-        // `nick_of` gives the default nickname, which shows that the user has chosen none.
-        Some(host) if *nick == nick_of(&rooms.membership().local()) => host,
-        _ => nick.to_string(),
+        Some(host) if !choices.has_own_nick() => host,
+        _ => choices.nick().to_string(),
     }
 }
 

@@ -47,5 +47,6 @@ pub(super) fn on_lost(
     let relays = behaviour.relay_client.reservations();
     // A host is a bootstrap peer or a relay, as opposed to an ordinary member of a room.
     let is_host = connections.bootstraps.has(&peer) || relays.is_named(&peer) || relays.is_used(&peer);
-    paths.on_lost(peer, is_host, behaviour.mesh.was_in_mesh(&peer), connections, now);
+    let was_in_mesh = behaviour.mesh().is_some_and(|mesh| mesh.was_in_mesh(&peer));
+    paths.on_lost(peer, is_host, was_in_mesh, connections, now);
 }

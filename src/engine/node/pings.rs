@@ -14,7 +14,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use super::Node;
+use super::{Node, client::require};
 use crate::{
     base::{
         delay::Delay,
@@ -28,7 +28,6 @@ use crate::{
             reply,
             route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
         },
-        directory::Directory,
         peering::Connections,
         tunnels::limits::TUNNEL_SEEK_TIMEOUT,
     },
@@ -157,7 +156,8 @@ impl Node {
         timeout: Option<Duration>,
         answer: &AnswerSender,
     ) -> Result<(), Refusal> {
-        let peer = self.directory().recipient(name)?;
+        require(features::CONTROL)?;
+        let peer = self.recipient(name)?;
         if peer == *self.swarm.local_peer_id() {
             return Err(Refusal::Itself(peer));
         }
@@ -171,11 +171,9 @@ impl Node {
     /// Answers the client of a ping that has ended.
     pub(super) fn on_ping_ended(&mut self, ping: &Ping, now: Instant) {
         let peer = ping.peer;
-        let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-        let nick = directory.name_of(&peer);
+        let nick = self.name_of(&peer);
         let connection = ping.exchange.as_ref().map(|(connection, _)| *connection);
-        let route =
-            Route::find(&self.connections.table, &peer, connection, &|peer| directory.name_of(peer), now);
+        let route = Route::find(&self.connections.table, &peer, connection, &|peer| self.name_of(peer), now);
         let (Some(round_trip), Some(route)) = (ping.round_trip, route) else {
             let throttled = self.connections.table.throttling(&peer, now);
             // The check closes a dead connection, so that the next ping dials the peer again. A throttled one

@@ -8,7 +8,7 @@
 
 use std::time::Instant;
 
-use libp2p::{Multiaddr, PeerId, Stream, Swarm, swarm::ConnectionId};
+use libp2p::{Multiaddr, PeerId, Stream, swarm::ConnectionId};
 
 use super::behaviour::Behaviour;
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
     engine::{
         peering::Connections,
         relay_services::{Refusals, RelayServices, ServiceRequest},
-        rooms::Rooms,
         settings::Config,
     },
     net::{
@@ -27,13 +26,16 @@ use crate::{
         introduction::Introduction,
         nat::autonat::AutoNat,
         protocols::{Caller, Streams},
-        relay::{Attestor, RelayLimits, attestation, rendezvous, server::Role},
+        relay::{Attestor, RelayLimits, attestation, rendezvous},
         scope::{self, Networks},
     },
 };
 
 /// Whether this build can relay for the members of private rooms.
-const RELAYS_FOR_MEMBERS: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
+pub(super) const RELAYS_FOR_MEMBERS: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
+
+/// Whether this build can use a relay that serves only its members and contacts.
+const USES_MEMBER_RELAYS: bool = features::PRIVATE.is_built || features::PAIRING.is_built;
 
 /// The services of a relay beside its circuits: attestation, a rendezvous point, and AutoNAT v1.
 pub(super) struct Relaying {
@@ -121,68 +123,13 @@ impl Relaying {
     }
 }
 
-/// Starts or stops relaying for a connected peer, according to its current relation to this node.
-pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
-    if !RELAYS_FOR_MEMBERS {
-        return;
-    }
-    let role = if behaviour.is_family_relay() {
-        role_in_family(&peer, rooms)
-    } else if rooms.membership().lists(&peer) {
-        // Only the circuits of invited peers depend on the rooms.
-        Role::Member(Vec::new())
-    } else {
-        Role::Stranger
-    };
-    behaviour.set_relay_role(peer, role);
-}
-
-/// Returns the role of a peer at a family's relay.
-fn role_in_family(peer: &PeerId, rooms: &Rooms) -> Role {
-    let membership = rooms.membership();
-    let mut member_of = Vec::new();
-    let mut invited_to = Vec::new();
-    for access in membership.open_private_rooms() {
-        if access.is_listed_or_ephemeral(peer) || access.grants(peer) {
-            member_of.push(*access.id());
-        } else if access.is_lasting_member(peer) {
-            // The peer is a newcomer, which waits for an owner to list it.
-            invited_to.push(*access.id());
-        }
-    }
-    if !member_of.is_empty() || membership.contact_name(peer).is_some() {
-        Role::Member(member_of)
-    } else if !invited_to.is_empty() {
-        Role::Invited(invited_to)
-    } else {
-        Role::Stranger
-    }
-}
-
-/// Handles a peer's announcement in a room. With its first one, a newcomer proves its invitation.
-pub(super) fn on_announcement(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
-    if behaviour.is_family_relay() {
-        update_member(peer, rooms, behaviour);
-    }
-}
-
-/// Calls [`update_member`] for all connected peers, after the private rooms or their members may have
-/// changed.
-pub(super) fn update_members(rooms: &Rooms, swarm: &mut Swarm<Behaviour>) {
-    if RELAYS_FOR_MEMBERS {
-        let peers: Vec<PeerId> = swarm.connected_peers().copied().collect();
-        for peer in peers {
-            update_member(peer, rooms, swarm.behaviour_mut());
-        }
-    }
-}
-
-/// Tells this node's relay client about a connected peer that offers to relay.
+/// Tells this node's relay client about a connected peer that offers to relay. It `is_known` if it is a contact,
+/// or a member of a private room.
 pub(super) fn on_relay_found(
     peer: PeerId,
     id: ConnectionId,
     info: &Introduction,
-    rooms: &Rooms,
+    is_known: bool,
     connections: &Connections,
     behaviour: &mut Behaviour,
 ) {
@@ -199,13 +146,12 @@ pub(super) fn on_relay_found(
         behaviour.relay_client.on_relay(peer, id, addr);
         // An ordinary member is a bootstrap peer because of its invitation, and was not chosen as a relay.
         behaviour.relay_client.set_bootstrap(&peer, !is_member && connections.bootstraps.has(&peer));
-        if features::PRIVATE.is_built {
+        if USES_MEMBER_RELAYS {
             behaviour.relay_client.set_for_members(&peer, is_member);
             // A stranger must not attract this node's connections by posing as a family's relay.
             let is_trusted = connections.bootstraps.has(&peer)
                 || behaviour.relay_client.reservations().is_named(&peer)
-                || rooms.membership().lists(&peer)
-                || rooms.membership().contact_name(&peer).is_some();
+                || is_known;
             behaviour.relay_client.set_for_family(&peer, is_trusted && is_family_relay(info));
         }
     }
@@ -215,7 +161,7 @@ pub(super) fn on_relay_found(
 /// warren's agent name, but an ordinary member does not offer the attestation protocol. A family's relay
 /// offers it, so that all versions prefer that relay as they do a `warren relay`, and ask it for STUN.
 fn is_member_relay(info: &Introduction) -> bool {
-    features::PRIVATE.is_built
+    USES_MEMBER_RELAYS
         && info.agent_version.starts_with(AGENT)
         && !info.protocols.contains(&attestation::PROTOCOL)
 }

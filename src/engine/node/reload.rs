@@ -9,16 +9,10 @@ use std::time::Instant;
 
 use async_channel::Sender;
 use futures::channel::oneshot::Receiver;
-use libp2p::{PeerId, Swarm};
 use smol::future;
 
 use self::executable::Executable;
-use super::{
-    Node,
-    behaviour::Behaviour,
-    configured_rooms::{RoomChanges, empty_file_complaint, without_forbidden},
-    nick_of, settings,
-};
+use super::{Node, contacts::apply_access_lists, settings, without_self};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -27,8 +21,6 @@ use crate::{
     },
     engine::{
         api::{Answer, Refusal, reply},
-        peering::Connections,
-        rooms::Rooms,
         settings::{Config, ConfigError, ConfigSource, OptionChanges},
     },
 };
@@ -166,26 +158,6 @@ impl Reloads {
     }
 }
 
-/// Applies the lists of allowed and denied peers, and disconnects the peers that may not connect any more.
-pub(super) fn apply_access_lists(
-    config: &Config,
-    rooms: &mut Rooms,
-    connections: &mut Connections,
-    swarm: &mut Swarm<Behaviour>,
-) {
-    connections.book.set_access(settings::access(config));
-    rooms.configure_authors(&settings::rooms(config));
-    swarm.behaviour_mut().admission.set_access(settings::access(config));
-    let admission = &swarm.behaviour().admission;
-    let refused: Vec<PeerId> =
-        swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
-    for peer in refused {
-        logs::info!("disconnecting from {peer}, which may not connect any more");
-        // The peer may have disconnected in the meantime.
-        let _ = swarm.disconnect_peer_id(peer);
-    }
-}
-
 /// Reports each setting that a service's start script has skipped (`--skipped`) as a fault. `before` has the
 /// skipped settings of the previous configuration, whose faults end unless they are still skipped. The script
 /// has logged them already, so `shown(true)` logs them as information, not as warnings.
@@ -220,68 +192,27 @@ impl Node {
         {
             return Err(Refusal::Reload(why));
         }
-        if let Some(why_no_rooms) = empty_file_complaint(&new, &self.rooms) {
-            self.rooms
-                .membership_mut()
-                .report(format!("{why_no_rooms}; put a room or an invitation into it, and reload"));
-            new.rooms.clear();
-        }
-        new.rooms = without_forbidden(&new.rooms, &new, &mut self.rooms);
+        self.rooms.with(|rooms| rooms.restrict_rooms(&mut new));
         let mut changes = self.reloads.compare(&mut new);
+        self.with_rooms(|rooms, node| rooms.reconfigure(&new, node)).transpose()?;
         let old = self.reloads.config();
-        let room_changes = RoomChanges::between(old, &new, &self.rooms)?;
         let now = Instant::now();
         if old.log != new.log {
             logs::set(new.log);
         }
         if old.nick != new.nick {
             self.choices.set_nick(new.nick.as_ref());
-            let local = self.swarm.local_peer_id();
-            self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(local)));
         }
-        self.change_rooms(&room_changes, &new);
         self.change_peers(&new, now);
-        self.boards.with(|boards| boards.configure(&new.board.tags, new.board.limits));
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.replace(new, &mut changes);
-        if features::MODERATION.is_built {
-            apply_access_lists(
-                self.reloads.config(),
-                &mut self.rooms,
-                &mut self.connections,
-                &mut self.swarm,
-            );
-        }
-        self.with_contacts(|contacts, cx| contacts.apply(cx));
-        // The user may have set the clock or changed the network, so this node announces itself to the
-        // members of its rooms again.
-        self.rooms.membership_mut().announce_soon(now);
-        Ok(changes)
-    }
-
-    /// Joins and leaves rooms for a new configuration, and sorts the rooms as the file does.
-    fn change_rooms(&mut self, changes: &RoomChanges, new: &Config) {
-        for room in changes.to_leave() {
-            // The user may have left the room already. A private room keeps its keys, since the file may name
-            // it again.
-            let _ = self.in_rooms(|rooms, cx| rooms.leave_keeping_keys(room, cx));
-            self.choices.forget_room(room);
-            self.choices.remove_paired_room(room);
-        }
-        for room in changes.to_join() {
-            self.join_or_report(room, new);
-        }
-        // `inviters` has the room and the issuer of each invitation whose issuer is in the mainline DHT.
-        for entry in &new.inviters {
-            if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(entry) {
-                let (room, inviter) = entry;
-                self.on_mainline_inviter(room, *inviter);
+        self.with_contacts(|contacts, cx| {
+            if features::MODERATION.is_built {
+                apply_access_lists(cx);
             }
-        }
-        if new.has_explicit_lobby() != self.reloads.config().has_explicit_lobby() {
-            self.choices.set_lobby_named(new.has_explicit_lobby(), &mut self.rooms);
-        }
-        self.rooms.membership_mut().move_to_front(&new.rooms);
+            contacts.apply(cx);
+        });
+        Ok(changes)
     }
 
     /// Applies changes of the bootstrap peers, relays, STUN servers and local networks.
@@ -292,7 +223,12 @@ impl Node {
             self.on_listeners_changed(now);
         }
         if self.reloads.config().bootstrap != new.bootstrap {
-            self.set_bootstrap(&new.bootstrap, now);
+            match self.split() {
+                (Some(rooms), mut node) => rooms.set_bootstrap(&new.bootstrap, now, &mut node),
+                (None, node) => node
+                    .connections
+                    .set_bootstrap(without_self(&new.bootstrap, *node.swarm.local_peer_id()), now),
+            }
         }
         if self.reloads.config().relays != new.relays {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
@@ -302,7 +238,7 @@ impl Node {
         if let Some(uplinks) = self.traversal.uplinks() {
             uplinks.reconfigure(&nat);
         }
-        self.ask_peers_for_stun();
+        self.parts().ask_peers_for_stun();
     }
 }
 

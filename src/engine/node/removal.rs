@@ -1,48 +1,27 @@
 //! Carries out `warren remove NAME` without a room, which shuts a lost device out of this node.
 //!
 //! For a local client, the command ends all that the device has here. For the page and for operators, it only
-//! removes the device from rooms. `roster.rs` removes a member from one room, and `fleet.rs` a leaf.
+//! removes the device from rooms.
+
+use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::{Node, paired_rooms::Reply};
+use super::{
+    Node,
+    client::{Client, Origin},
+};
 use crate::{
     base::{
-        model::{PeerName, Role, Room},
+        features::{self, Optional},
+        model::{PeerName, Room},
         on_thread,
     },
-    engine::{
-        api::{
-            Answer, Refusal, Request, reply,
-            roster::{
-                Device, LeafState, OtherRoom, Removal, RemoveOptions, Roster, RosterAnswer, RosterChange,
-                if_private,
-            },
-        },
-        directory::Directory,
-        settings::Grantee,
+    engine::api::{
+        Answer, HAS_REMOVAL, Refusal, reply,
+        roster::{Removal, RemoveOptions},
     },
 };
-
-/// Who has given the command.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Remover {
-    Local,
-    /// A page that may grant permissions, and so may remove an owner.
-    GrantingPage,
-    /// An operator, or any other page.
-    Remote,
-}
-
-impl Remover {
-    pub(super) fn of(request: &Request) -> Self {
-        match request {
-            Request { is_remote: true, .. } => Remover::Remote,
-            Request { is_granting_page: true, .. } => Remover::GrantingPage,
-            _ => Remover::Local,
-        }
-    }
-}
 
 impl Node {
     /// Removes a device, or all devices of a person. The answer waits until the changes are stored.
@@ -50,30 +29,37 @@ impl Node {
         &mut self,
         name: &PeerName,
         options: RemoveOptions,
-        remover: Remover,
-        client: Reply,
-    ) {
-        let removal = match self.run_removal(name, options, remover) {
-            Ok(removal) => removal,
-            Err(refusal) => return reply(&client, Err(refusal)),
-        };
-        let mut writes = vec![self.contacts.stored().file().written()];
-        writes.extend(self.rooms.membership_mut().keys_written());
-        if removal.rooms.iter().any(|answer| matches!(answer.change, RosterChange::Leaves { .. })) {
-            writes.extend(self.leaves.get_mut().map(|leaves| leaves.hub.save().written()));
+        client: &Client,
+    ) -> Result<(), Refusal> {
+        if !HAS_REMOVAL {
+            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
         }
-        let answer = Answer::Removal(if_private(removal));
-        let waiting_client = client.clone();
+        let removal = Arc::new(self.run_removal(name, options, client.origin)?);
+        let mut writes = vec![self.contacts.stored().file().written()];
+        self.rooms.with(|rooms| writes.append(&mut rooms.removal_writes(&removal)));
+        let answer = Answer::Removal(Optional::new(|| removal.clone()));
+        let channel = client.channel();
         let wait = move || {
             let stored = writes.into_iter().try_for_each(|written| match smol::future::block_on(written) {
                 Ok(result) => result.map_err(|why| Refusal::NotStored(why.to_string())),
                 Err(_) => Err(Refusal::Ended),
             });
-            reply(&waiting_client, stored.map(|()| answer));
+            reply(&channel, stored.map(|()| answer));
         };
-        if let Err(why) = on_thread::detach(wait) {
-            reply(&client, Err(Refusal::NotStored(why.to_string())));
+        on_thread::detach(wait).map_err(|why| Refusal::NotStored(why.to_string()))
+    }
+
+    /// Resolves a name to one device, or to the devices of one person, also to a removed one.
+    pub(super) fn devices_to_remove(&mut self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        let contacts = self.contacts.stored();
+        if let Some(rooms) = self.rooms.get_mut() {
+            return rooms.directory().devices_anywhere(name, contacts.list());
         }
+        let is_called = |former| matches!(name, PeerName::Word(word) if word == former);
+        let former = contacts.list().former.iter().rfind(|(former, _)| is_called(former));
+        let peer = contacts.resolve(name).or_else(|unknown| former.map(|(_, peer)| *peer).ok_or(unknown))?;
+        contacts.check_spelling(name, &peer)?;
+        Ok(vec![peer])
     }
 
     /// Ends as much as possible: a room that refuses the removal must not leave the device its ports.
@@ -81,111 +67,29 @@ impl Node {
         &mut self,
         name: &PeerName,
         options: RemoveOptions,
-        remover: Remover,
+        origin: Origin,
     ) -> Result<Removal, Refusal> {
-        let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-        let peers = directory.devices_anywhere(name, self.contacts.stored().list())?;
+        let peers = self.devices_to_remove(name)?;
         let first = *peers.first().ok_or(Refusal::WrongAnswer)?;
-        let mut removal = Removal::new(first, directory.name_of(&first));
-        let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
-        let mut leaves = Vec::new();
-        for peer in &peers {
-            leaves.extend(directory.leaf(&PeerName::Id(*peer), None, &states)?);
-        }
-        if options.keeps_invitation && leaves.is_empty() {
-            return Err(super::roster::no_leaf(name));
-        }
-        self.check_removal(&peers, remover)?;
-        if remover == Remover::Local {
-            for peer in &peers {
-                self.with_contacts(|contacts, cx| contacts.end_access(*peer, &mut removal, cx));
-            }
-            let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail
-                .with(|mail| mail.expire_messages_to(&|recipient| peers.contains(recipient), &directory));
-        }
-        let mut refusals = Vec::new();
-        for OtherRoom { room, devices, .. } in self.rooms_with(&peers) {
-            if !self.may_remove_from(&room, remover) {
-                continue;
-            }
-            let members = Vec::from_iter(devices.iter().map(|device| device.peer));
-            match self.remove_members(&room, &members, options.is_forced, remover == Remover::Remote) {
-                Ok(answer) => self.add_room(answer, &mut removal),
-                Err(refusal) => refusals.push((room, refusal)),
-            }
-        }
-        for leaf in leaves {
-            let answer = self.remove_found_leaf(leaf, options.keeps_invitation)?;
-            self.add_room(answer, &mut removal);
-        }
-        self.finish_removal(&peers, refusals, remover, removal)
-    }
-
-    /// Makes the checks that must pass before anything is changed.
-    fn check_removal(&self, peers: &[PeerId], remover: Remover) -> Result<(), Refusal> {
-        let local = self.rooms.membership().local();
+        let mut removal = Removal::new(first, self.name_of(&first));
+        let local = *self.swarm.local_peer_id();
         if peers.contains(&local) {
             return Err(Refusal::NotAMember(local));
         }
-        if remover == Remover::Remote {
-            let mut own_rooms = self.rooms_with(peers);
-            own_rooms.retain(|other| self.may_remove_from(&other.room, remover));
-            if let Some(owner) =
-                own_rooms.iter().flat_map(|other| &other.devices).find(|one| one.role == Role::Owner)
-            {
-                return Err(Refusal::OwnerFromAfar(owner.peer));
+        let leaves = self.with_rooms(|rooms, node| rooms.check_removal(&peers, origin, node));
+        let leaves = leaves.transpose()?.unwrap_or_default();
+        if options.keeps_invitation && leaves.is_empty() {
+            return Err(no_leaf(name));
+        }
+        if origin == Origin::Local {
+            for peer in &peers {
+                self.with_contacts(|contacts, cx| contacts.end_access(*peer, &mut removal, cx));
             }
         }
-        Ok(())
-    }
-
-    /// Whether this node owns a room. For a remote client, the node must also be in that room at present.
-    fn may_remove_from(&self, room: &Room, remover: Remover) -> bool {
-        let membership = self.rooms.membership();
-        membership.own_role(room) == Some(Role::Owner)
-            && (remover == Remover::Local || membership.room_names().contains(room))
-    }
-
-    /// Lists the private rooms that have any of the peers as a member, in the order of the node's rooms. Rooms that
-    /// the node has left come last.
-    fn rooms_with(&self, peers: &[PeerId]) -> Vec<OtherRoom> {
-        let membership = self.rooms.membership();
-        let mut left = membership.private().all_rosters();
-        left.retain(|roster| !membership.room_names().contains(&roster.room));
-        let mut rooms = Vec::new();
-        for Roster { room, mut devices, .. } in self.rooms.rosters().into_iter().chain(left) {
-            devices.retain(|device| {
-                peers.contains(&device.peer) && !device.is_removed && device.role != Role::Keeper
-            });
-            if !devices.is_empty() {
-                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
-                rooms.push(OtherRoom { room, devices, has_permissions });
-            }
-        }
-        rooms
-    }
-
-    /// Adds the removal from one room. The permissions that have ended move to `removal`. What the answer says of
-    /// the remaining access is dropped, since the next room may change that.
-    fn add_room(&mut self, mut answer: RosterAnswer, removal: &mut Removal) {
-        match &mut answer.change {
-            RosterChange::Removed { effects, .. } => {
-                let room = Grantee::Room(answer.roster.room.clone());
-                let of_members = self.with_contacts(|contacts, cx| contacts.holder(room, cx));
-                removal.add_ended_permissions(std::mem::take(&mut effects.ended_permissions));
-                removal.add_ended_permissions([of_members.permissions, of_members.configured].concat());
-                effects.holders.clear();
-                effects.other_rooms.clear();
-            }
-            RosterChange::Leaves { access, .. } => {
-                removal.add_ended_permissions(std::mem::take(&mut access.revoked));
-                access.holders.clear();
-                access.rooms.clear();
-            }
-            _ => {}
-        }
-        removal.rooms.push(answer);
+        let refusals = self.with_rooms(|rooms, node| {
+            rooms.remove_from_all(&peers, leaves, options, origin, &mut removal, node)
+        });
+        self.finish_removal(&peers, refusals.transpose()?.unwrap_or_default(), origin, removal)
     }
 
     /// Notes the access that remains, and decides whether the command has failed. `refusals` has the rooms from
@@ -194,18 +98,17 @@ impl Node {
         &mut self,
         peers: &[PeerId],
         refusals: Vec<(Room, Refusal)>,
-        remover: Remover,
+        origin: Origin,
         mut removal: Removal,
     ) -> Result<Removal, Refusal> {
-        removal.other_rooms = self.rooms_with(peers);
         for peer in peers {
             removal.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(*peer, cx)));
         }
         let mut reasons =
-            if remover == Remover::Local { self.remaining_permissions(peers, &removal) } else { Vec::new() };
+            if origin == Origin::Local { self.remaining_permissions(peers, &removal) } else { Vec::new() };
         if !removal.has_ended_anything() && reasons.is_empty() {
             // A local client may repeat a removal, for example after it has fixed the configuration.
-            let is_repeated = remover == Remover::Local && peers.iter().any(|peer| self.was_removed(peer));
+            let is_repeated = origin == Origin::Local && peers.iter().any(|peer| self.was_removed(peer));
             match (refusals.first(), removal.other_rooms.first()) {
                 (Some((_, refusal)), _) => return Err(refusal.clone()),
                 _ if is_repeated => {}
@@ -223,7 +126,6 @@ impl Node {
 
     /// Describes each permission that no command at this node can end.
     fn remaining_permissions(&self, peers: &[PeerId], removal: &Removal) -> Vec<String> {
-        let membership = self.rooms.membership();
         let mut reasons = Vec::new();
         for holder in removal.holders.iter().filter(|holder| !holder.configured.is_empty()) {
             reasons.push(format!(
@@ -232,27 +134,19 @@ impl Node {
                 holder.configured.join(", ")
             ));
         }
-        for OtherRoom { room, has_permissions, .. } in &removal.other_rooms {
-            if *has_permissions && membership.room_names().contains(room) {
-                reasons.push(format!(
-                    "it has the permissions of 'room {room}' until an owner removes it from there"
-                ));
-            }
-        }
-        if let Some((hub, invitation)) = self.leaves.get().and_then(|leaves| leaves.leaf.hub())
-            && peers.contains(hub)
-            && membership.room_names().contains(&invitation.room)
-        {
-            reasons.push(format!("it is this node's hub until you run 'warren leave {}'", invitation.room));
+        if let Some(rooms) = self.rooms.get() {
+            reasons.append(&mut rooms.remaining_permissions(peers, removal));
         }
         reasons
     }
 
     /// Whether a peer was removed from a room or from the contacts.
     fn was_removed(&self, peer: &PeerId) -> bool {
-        let is_removed = |device: &Device| device.peer == *peer && device.is_removed;
-        let rosters = self.rooms.membership().private().all_rosters();
-        rosters.iter().any(|roster| roster.devices.iter().any(is_removed))
+        self.rooms.get().is_some_and(|rooms| rooms.was_removed(peer))
             || self.contacts.stored().list().former.iter().any(|(_, former)| former == peer)
     }
+}
+
+pub(super) fn no_leaf(name: &PeerName) -> Refusal {
+    Refusal::Private(format!("'{name}' is no leaf of this node; 'warren members' lists those"))
 }

@@ -4,12 +4,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, pressure};
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay};
 use crate::{
     base::{
         error_stream,
         faults::{FaultList, Kind, faults},
         features,
+        memory::{self, Pressure},
     },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
@@ -54,9 +55,8 @@ impl FaultReview {
 impl Node {
     /// Runs a review if one is due, or if a room was joined or left or has a new list of members.
     pub(super) fn poll_faults(&mut self, now: Instant) {
-        let has_changed = self.rooms.membership_mut().take_needs_fault_review();
+        let has_changed = self.rooms.get_mut().is_some_and(|rooms| rooms.take_changed());
         if features::PRIVATE.is_built && has_changed {
-            self.rooms.membership_mut().review_names();
             // Permissions that were granted to a member's name end when that name is removed from the room.
             self.with_contacts(Contacts::review_named_permissions);
         }
@@ -65,33 +65,35 @@ impl Node {
         }
     }
 
-    /// Puts the state files to use that could not be read at the start, and have become readable.
-    fn take_recovered_files(&mut self, now: Instant) {
-        self.connections.take_recovered(now);
-        self.mail.with(|mail| mail.take_recovered(&mut self.seen, now));
-        self.transfers.with(|transfers| transfers.take_recovered(&self.rooms));
-        self.with_contacts(Contacts::take_recovered);
-        self.join_recovered_rooms();
-    }
-
     /// Brings the list of faults up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.review.begin(&self.api.faults, now);
         self.reloads.review_executable();
-        self.take_recovered_files(now);
-        self.rooms.review_faults(&self.api.faults);
-        pressure::review_fault(now, &self.api.faults);
+        self.connections.take_recovered(now);
+        self.with_contacts(Contacts::take_recovered);
+        self.with_rooms(|rooms, node| rooms.review_faults(now, node));
+        report_memory(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
         self.relaying.review_refusals(self.swarm.behaviour().relay_refusals(), &self.api.faults);
-        self.review_leaves();
-        self.review_muted_leaves();
         let connectivity = self.connectivity();
         let mut hosts = connectivity.named_hosts(now);
         hosts.retain(|host| connectivity.relies_on(host));
         report_hosts_down(&hosts, &self.api.faults);
+    }
+}
+
+/// Reports a fault while the memory budget is nearly used.
+fn report_memory(now: Instant, faults: &FaultList) {
+    if let Some(usage) = memory::usage(now).filter(|usage| usage.pressure() == Pressure::Full) {
+        let message = format!(
+            "the memory budget of {} MiB is nearly used, so senders wait and the node may keep less; \
+             if the machine has more to spare, raise the service's memory limit or --keep-bytes",
+            usage.budget >> 20
+        );
+        faults!(faults, Kind::OverBudget).report_intermittent(&"memory", message);
     }
 }
 

@@ -6,10 +6,8 @@
 use crate::{
     base::{features, model::DiskKeep},
     engine::{
-        direct::MailSettings,
         peering::Settings,
-        rooms,
-        settings::{Config, IdentitySource, sync},
+        settings::{Config, sync},
     },
     net::{connections::access::AccessLists, nat},
 };
@@ -31,16 +29,6 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
         } else {
             config.kept.as_ref().map(|kept| kept.peers.as_path())
         },
-    }
-}
-
-/// Returns the settings for direct messages.
-pub(crate) fn mail(config: &Config) -> MailSettings<'_> {
-    MailSettings {
-        config: &config.mail,
-        file: config.kept.as_ref().map(|kept| &*kept.mail),
-        is_attended: config.stdin,
-        faults: &config.faults,
     }
 }
 
@@ -71,43 +59,5 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
         is_of_leaf: config.secrets.iter().any(|(_, secret)| secret.is_leaf),
         keeps_conversations: config.remembers,
         ..config.disk
-    }
-}
-
-pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
-    let kept = config.kept.as_ref();
-    rooms::Settings {
-        plain: config.plain,
-        keep: config.keep,
-        history_dir: config.history.as_deref(),
-        disk: disk(config),
-        disk_file: if features::HISTORY.is_built {
-            kept.map(|kept| kept.named("history-disk"))
-        } else {
-            None
-        },
-        jobs_dir: if features::EXEC.is_built { kept.map(|kept| kept.named("jobs")) } else { None },
-        clock_file: kept.map(|kept| kept.clock.as_path()),
-        runs_file: kept.map(|kept| kept.named("runs")),
-        outbox_file: if features::OUTBOX.is_built { kept.map(|kept| kept.named("outbox")) } else { None },
-        muted_file: kept.map(|kept| kept.muted.as_path()),
-        private_file: config.private_rooms.as_deref(),
-        name_notes: config.name_notes.clone(),
-        owns_files: kept.is_some(),
-        state_key: match &config.identity {
-            IdentitySource::State(key) => Some(key),
-            _ => None,
-        },
-        deny: &config.deny,
-        author_rate: config.author_rate,
-        offline_after: config.offline_after,
-        has_typing: config.mail.has_typing,
-        logs_problems: config.json || !config.stdin,
-        forbids_public: config.source.forbids_public_rooms,
-        never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
-        mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
-        publish: &config.publish,
-        batch_texts: &config.batch_texts,
-        faults: config.faults.clone(),
     }
 }

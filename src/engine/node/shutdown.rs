@@ -28,6 +28,8 @@ const MQTT_DELIVERY_TIMEOUT: Duration = Duration::from_millis(2500);
 pub(super) struct Shutdown {
     /// The channel for the answer to the `quit` command, if a client has requested the shutdown.
     client: Option<Sender<Result<Answer, Refusal>>>,
+    /// Whether the loop has yet to act on that command.
+    is_quit_pending: bool,
     /// Whether the MQTT server has delayed the shutdown, to send its last messages.
     was_delayed_by_mqtt: bool,
     /// Set when the node has written its files, or has failed to.
@@ -37,7 +39,15 @@ pub(super) struct Shutdown {
 impl Shutdown {
     /// Records the client of a `quit` command, which gets its answer at the very end.
     pub(super) fn on_quit(&mut self, client: Sender<Result<Answer, Refusal>>) {
-        self.client = Some(client);
+        if let Some(earlier) = self.client.replace(client) {
+            reply(&earlier, Ok(Answer::Done));
+        }
+        self.is_quit_pending = true;
+    }
+
+    /// Returns whether a client has given the `quit` command since the last call.
+    pub(super) fn take_quit(&mut self) -> bool {
+        std::mem::take(&mut self.is_quit_pending)
     }
 
     /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the
@@ -87,27 +97,18 @@ impl Node {
     /// time, if the MQTT server has delayed the shutdown.
     pub(super) async fn shut_down(mut self) {
         self.connections.store.end(&self.connections.book).await;
-        self.rooms.save().await;
-        // `leaves` has the state of the devices that reach a room through another node, and `mail` has the
-        // direct messages.
-        self.large_values.end().await;
-        self.leaves.flush().await;
-        self.mail.run(|mail| mail.end(&mut self.seen)).await;
-        self.contacts.flush(&self.rooms).await;
-        // `choices` has the user's choices for the next start.
+        self.rooms.run(|rooms| rooms.save()).await;
+        self.contacts.flush().await;
         self.choices.flush().await;
-        self.boards.run(|boards| boards.flush()).await;
         self.api.shutdown.saved().get_or_init(|| ());
         if let Some(time) = self.api.shutdown.delivery_time()
-            && self.rooms.has_just_sent()
+            && self.rooms.get().is_some_and(|rooms| rooms.has_just_sent())
         {
-            self.wait_for_delivery(time).await;
+            features::run_if(|| features::ROOMS.is_built, self.wait_for_delivery(time)).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
-        // Save again, because messages were received and shown during the goodbye.
-        self.rooms.save().await;
-        self.rooms.close();
+        self.rooms.run(|rooms| rooms.close()).await;
         self.api.shutdown.answer(&self.api.faults);
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {
@@ -120,7 +121,7 @@ impl Node {
     /// Tells the rooms and tunnels that this node is leaving, and closes all connections.
     async fn say_goodbye(&mut self) {
         let deadline = Instant::now() + GOODBYE;
-        self.in_rooms(|rooms, cx| rooms.end(cx));
+        self.with_rooms(|rooms, node| rooms.say_goodbye(node));
         self.tunnels.with(|tunnels| tunnels.end());
         // Queued messages go out first. Nothing reports when they have left, so they get half of the time.
         self.drive_swarm_until(deadline - GOODBYE / 2).await;
@@ -142,7 +143,8 @@ impl Node {
         let mut ping_rounds = 0;
         while Instant::now() < deadline {
             // `is_checked` says that no pings are pending, and `follow_messages` sends a round of them.
-            if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
+            let has_unsent = self.swarm.behaviour().mesh().is_some_and(|mesh| mesh.has_unsent());
+            if !has_unsent && self.connections.is_checked() {
                 if ping_rounds == 2 {
                     return;
                 }

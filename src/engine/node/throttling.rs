@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt, channel::mpsc};
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, relaying};
+use super::Node;
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
@@ -120,8 +120,9 @@ impl Node {
 
     /// Applies any change of the contacts to what this node relays for the connected peers.
     pub(super) fn poll_relayed_contacts(&mut self) {
-        if features::RELAY_SERVER.is_built && self.rooms.membership_mut().take_contacts_changed() {
-            relaying::update_members(&self.rooms, &mut self.swarm);
+        if features::RELAY_SERVER.is_built
+            && self.with_rooms(|rooms, node| rooms.update_relayed_contacts(node)) == Some(true)
+        {
             let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
             for peer in peers {
                 self.update_exemption(peer);
@@ -134,7 +135,7 @@ impl Node {
     pub(super) fn update_exemption(&mut self, peer: PeerId) -> bool {
         let is_exempt = self.connections.bootstraps.has(&peer)
             || self.swarm.behaviour().relay_client.reservations().is_named(&peer)
-            || self.rooms.membership().contact_name(&peer).is_some()
+            || self.contacts.stored().list().get(&peer).is_some()
             || self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(&Grantee::Peer(peer)));
         self.swarm.behaviour_mut().set_exempt(peer, is_exempt);
         is_exempt

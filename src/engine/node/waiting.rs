@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, future::OptionFuture};
 use libp2p::{Stream, swarm::SwarmEvent};
 use smol::future;
 
@@ -14,27 +14,20 @@ use super::{
     Node,
     behaviour::BehaviourEvent,
     pings::{Ping, Pings},
-    reload,
+    reload, rooms,
     throttling::{self, Throttling},
 };
 use crate::{
-    base::{accounts::Account, bell::Bell},
+    base::{accounts::Account, bell::Bell, features},
     engine::{
         api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
-        boards::Boards,
-        direct, leaves,
         pairing::Pairing,
         paths::{self, Paths},
         peering,
-        pulse::{Pulse, PulseResult},
         relay_services::ServiceRequest,
-        rooms, transfers,
         tunnels::Tunnels,
     },
-    net::{
-        nat,
-        protocols::{Caller, StreamEvent},
-    },
+    net::{nat, protocols::Caller},
 };
 
 /// One unit of work for the node's loop.
@@ -52,16 +45,8 @@ pub(super) enum LoopEvent {
     Reread(reload::Reread),
     /// An event of NAT traversal.
     Traversal(nat::Event),
-    Transfers(transfers::Event),
-    Rooms(rooms::StreamResult),
-    /// An event about the payloads that are too large for a message, and are fetched separately.
-    Blobs(crate::engine::blobs::Event),
-    /// An event about direct messages, which go to one peer outside any room.
-    Mail(direct::Input),
-    /// An event of the links between a hub and its leaves.
-    Leaves(leaves::Event),
-    /// An event of the heartbeats that detect silent members.
-    Pulse(StreamEvent<PulseResult>),
+    /// An event of the rooms, or of a subsystem that stands on them.
+    Rooms(rooms::Event),
     /// A client's ping was answered, or has timed out.
     Ping(Box<Ping>),
     /// A peer asks this relay for the IP addresses at the other ends of its circuits.
@@ -91,10 +76,7 @@ impl LoopEvent {
         match self {
             LoopEvent::Swarm(_) | LoopEvent::Connection(_) | LoopEvent::Path(_) => Account::Connections,
             LoopEvent::Traversal(_) | LoopEvent::Attestation(..) => Account::Nat,
-            LoopEvent::Transfers(_) => Account::Transfers,
-            LoopEvent::Rooms(_) | LoopEvent::Leaves(_) => Account::Rooms,
-            LoopEvent::Blobs(_) => Account::Payloads,
-            LoopEvent::Mail(_) => Account::Mail,
+            LoopEvent::Rooms(_) => Account::Rooms,
             LoopEvent::Tunnel(..) => Account::Tunnels,
             LoopEvent::Meeting(_) | LoopEvent::Service(_) | LoopEvent::Dht(_) => Account::Discovery,
             _ => Account::Node,
@@ -120,6 +102,12 @@ fn when_woken<T>(bell: &Bell, mut future: Pin<&mut dyn Future<Output = T>>) -> i
     })
 }
 
+/// Waits for an event of the rooms. Never completes in a build without them.
+fn of_rooms(event: Option<impl Future<Output = rooms::Event>>) -> impl Future<Output = LoopEvent> {
+    let event = OptionFuture::from(event).map(|event| event.map_or(LoopEvent::Timer, LoopEvent::Rooms));
+    features::next_if(|| features::ROOMS.is_built, event)
+}
+
 impl Node {
     /// Waits for the next event. Returns `None` if the node was asked to stop, or if no handle is left.
     pub(super) async fn next(&mut self) -> Option<LoopEvent> {
@@ -128,7 +116,7 @@ impl Node {
         timer.set(due);
         // While a message waits for a slow peer or disk, `recv` holds back further messages, and all requests
         // of the latest sender.
-        let is_blocked = self.rooms.is_blocked();
+        let is_blocked = self.rooms.get().is_some_and(|rooms| rooms.is_blocked());
         let inbox = &mut api.inbox;
         let swarm = pin!(async {
             Some(LoopEvent::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
@@ -140,21 +128,19 @@ impl Node {
             })
         };
         let (attestation, service) = self.relaying.next();
+        let (pulse, rooms, leaves) = match self.rooms.get_mut().map(|rooms| rooms.next()) {
+            Some((pulse, rooms, leaves)) => (Some(pulse), Some(rooms), Some(leaves)),
+            None => (None, None, None),
+        };
         // In the order of priority: the first future that is ready wins.
         let mut sources: [(Account, Pin<&mut dyn Future<Output = LoopEvent>>); _] = [
-            (Account::Node, pin!(self.pulse.next(Pulse::next).map(LoopEvent::Pulse))),
+            (Account::Node, pin!(of_rooms(pulse))),
             (Account::Connections, pin!(self.connections.next().map(LoopEvent::Connection))),
             (Account::Connections, pin!(self.paths.next(Paths::next).map(LoopEvent::Path))),
             (Account::Node, pin!(self.pings.next(Pings::next).map(LoopEvent::Ping))),
             (Account::Node, pin!(self.reloads.read().map(LoopEvent::Reread))),
             (Account::Nat, pin!(self.traversal.next().map(LoopEvent::Traversal))),
-            (
-                Account::Transfers,
-                pin!(self.transfers.next(transfers::Transfers::next).map(LoopEvent::Transfers)),
-            ),
-            (Account::Rooms, pin!(self.rooms.next().map(LoopEvent::Rooms))),
-            (Account::Payloads, pin!(self.large_values.next().map(LoopEvent::Blobs))),
-            (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(LoopEvent::Mail))),
+            (Account::Rooms, pin!(of_rooms(rooms))),
             (Account::Nat, pin!(attestation.map(|(caller, stream)| LoopEvent::Attestation(caller, stream)))),
             (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(LoopEvent::Snapshot))),
             (
@@ -168,7 +154,7 @@ impl Node {
             (Account::Node, pin!(self.pairing.next(Pairing::next).map(LoopEvent::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(LoopEvent::Meeting))),
             (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| LoopEvent::Timer))),
-            (Account::Rooms, pin!(self.leaves.next().map(LoopEvent::Leaves))),
+            (Account::Rooms, pin!(of_rooms(leaves))),
             // These three come late, because strangers can keep them busy.
             (Account::Node, pin!(self.throttling.next(Throttling::next).map(LoopEvent::Throttling))),
             (Account::Discovery, pin!(service.map(LoopEvent::Service))),
@@ -202,19 +188,14 @@ impl Node {
         let all = [
             self.listening.next_timeout(),
             self.connections.next_timeout(),
-            self.rooms.next_timeout(Instant::now()),
+            self.rooms.get().and_then(|rooms| rooms.next_timeout()),
             self.paths.get().and_then(Paths::next_timeout),
-            self.large_values.next_timeout(),
-            self.mail.get().and_then(direct::Mail::next_timeout),
             self.traversal.next_timeout(),
-            if self.leaves.is_only_leaf() { None } else { self.dht.next_timeout() },
-            self.leaves.next_timeout(),
+            if self.is_only_leaf() { None } else { self.dht.next_timeout() },
             self.tunnels.get().and_then(Tunnels::next_timeout),
-            self.boards.get().and_then(Boards::next_timeout),
             self.meeting.next_timeout(),
             self.contacts.next_timeout(),
             self.api.review.next_timeout(&self.api.faults),
-            self.pulse.get().and_then(Pulse::next_timeout),
             self.pairing.get().and_then(Pairing::next_timeout),
         ];
         all.into_iter().flatten().min()

@@ -22,7 +22,7 @@ use crate::{
         features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
         model::{Content, Role},
     },
-    engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
+    engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, Visit, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").json_field("nick");
@@ -150,7 +150,7 @@ pub(super) static TABLE: &[Row] = &[
         let subject = if LEAVES.is_built { f.parsed_if_any("subject")? } else { None };
         let mutes_messages = f.flag("noMessages")?;
         let is_public = f.flag("public")?;
-        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, is_public, subject })
+        Ok(Command::Visit(Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, is_public, subject }))
     })
     .needs(ROOMS),
     SEND,

@@ -116,7 +116,7 @@ impl SessionFile {
             file: StateFile::default(),
             has_old_sessions: false,
             journal: None,
-            is_lazy: node::settings::rooms(config).disk.is_lazy,
+            is_lazy: node::settings::disk(config).is_lazy,
             key: key.clone(),
             budget,
             history_dir: config.history.clone(),

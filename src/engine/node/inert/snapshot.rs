@@ -1,10 +1,9 @@
-//! Replaces `node/snapshot.rs` in a build without metrics, in which no request for a snapshot can exist.
+//! Replaces `node/rooms/snapshot.rs` in a build without metrics, in which no request for a snapshot can exist.
 //!
 //! The type of the request has no values in this build.
 
-use super::Node;
-use crate::engine::api::SnapshotRequest;
+use crate::engine::{api::SnapshotRequest, node::Node};
 
-pub(super) fn answer(_: &Node, request: SnapshotRequest) {
+pub(crate) fn answer(_: &Node, request: SnapshotRequest) {
     match request {}
 }

@@ -64,6 +64,10 @@ impl<'a> Greeting<'a> {
         self.permissions.split(' ').take(limits::PAIRING_PERMISSIONS).filter_map(|word| word.parse().ok())
     }
 
+    pub(super) fn has_invitation(&self) -> bool {
+        !self.invitation.is_empty()
+    }
+
     /// Returns the invitation, if there is a valid one to a private room.
     pub(super) fn invitation(&self) -> Option<Invitation> {
         let invitation: Invitation = self.invitation.parse().ok()?;

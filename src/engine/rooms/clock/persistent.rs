@@ -210,12 +210,6 @@ impl PersistentClock {
         wall.is_plausible() && (self.ntp.confirms(wall, now) || has_agreeing_neighbour())
     }
 
-    /// Whether NTP has set the system clock, and the clock has not jumped since.
-    pub(crate) fn is_set_by_ntp(&self) -> bool {
-        let (wall, now) = self.clocks();
-        self.ntp.confirms(Timestamp::from_wall(wall), now)
-    }
-
     /// Whether the system clock has jumped since the start, and has not returned.
     pub(crate) fn has_been_set(&self) -> bool {
         let (wall, now) = self.clocks();

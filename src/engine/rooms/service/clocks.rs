@@ -66,10 +66,6 @@ impl Clocks {
         self.hybrid.time()
     }
 
-    pub(crate) fn is_set_by_ntp(&self) -> bool {
-        self.hybrid.is_set_by_ntp()
-    }
-
     pub(super) fn hybrid(&self) -> &PersistentClock {
         &self.hybrid
     }

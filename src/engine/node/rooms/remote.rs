@@ -1,54 +1,49 @@
-//! Decides which commands the web page and remote operators may give.
+//! Decides which commands about rooms the web page and remote operators may give.
 //!
 //! Neither an operator nor the web page has the permissions that the node's user has on its machine.
 
-use super::Node;
+use super::RoomServices;
 use crate::{
     base::{
         features,
         model::{Role, Room},
     },
     engine::{
-        api::{Command, ContactCommand, FileCommand, Refusal, Request, roster::RosterCommand},
+        api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
+        node::{client::Origin, parts::Parts},
         settings::{Grantee, contacts::Permission},
     },
 };
 
-impl Node {
-    /// Returns why a request's client must not give its command, or `None` if it may.
-    pub(super) fn client_refusal(&self, request: &Request) -> Option<Refusal> {
-        let command = &request.command;
-        if !request.is_remote && !request.is_granting_page {
-            return None;
-        }
+impl RoomServices {
+    /// Returns why the web page or an operator must not give a command that concerns a room, or `None` if they may.
+    pub(crate) fn client_refusal(
+        &self,
+        command: &Command,
+        origin: Origin,
+        node: &Parts<'_>,
+    ) -> Option<Refusal> {
         // The guest could remove all other owners.
         if let Command::Invite { role: Some(Role::Owner), .. } = command {
             return Some(Refusal::LocalOnly);
         }
-        if request.is_remote
-            && let Some(refusal) = self.remote_refusal(command)
+        if origin == Origin::Remote
+            && let Some(refusal) = self.remote_refusal(command, node)
         {
             return Some(refusal);
         }
-        if features::EXEC.is_built { self.exec_refusal(command) } else { None }
+        if features::EXEC.is_built { self.exec_refusal(command, node) } else { None }
     }
 
     /// Returns why the page or an operator must not give a command, or `None` if they may.
     ///
     /// They must not invite to a room whose members have permissions here, because the guest would get those.
     /// Nor may they enter such a room: its permissions are suspended while this node is outside.
-    pub(super) fn remote_refusal(&self, command: &Command) -> Option<Refusal> {
+    pub(super) fn remote_refusal(&self, command: &Command, node: &Parts<'_>) -> Option<Refusal> {
         let membership = self.rooms.membership();
         let is_left =
             |room: &Room| membership.knows_private_room(room) && !membership.room_names().contains(room);
         let room = match command {
-            Command::File(FileCommand::Send { .. }, _) if features::HAS_LEASES => {
-                return Some(Refusal::File(
-                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
-                ));
-            }
-            // Most commands are either always allowed remotely, or never. Only those below depend on the room.
-            _ if !command.is_allowed_remotely() => return Some(Refusal::LocalOnly),
             // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
             _ if !features::HAS_LEASES => return None,
             Command::Invite { room, .. } => room.as_ref().or(membership.room_names().first())?.clone(),
@@ -58,18 +53,18 @@ impl Node {
                 let known = secret.and_then(|secret| membership.private().name_by_id(&secret.room));
                 known.unwrap_or_else(|| invitation.room.clone())
             }
-            Command::Join(room) | Command::Visit { room, .. } if is_left(room) => room.clone(),
+            Command::Join(room) | Command::Visit(Visit { room, .. }) if is_left(room) => room.clone(),
             _ => return None,
         };
         let enters = is_left(&room) || matches!(command, Command::Accept(_));
-        let resumes_permissions = enters && self.has_paused_permissions(&room);
-        (resumes_permissions || self.has_permissions(&Grantee::Room(room.clone())))
+        let resumes_permissions = enters && self.has_paused_permissions(&room, node);
+        (resumes_permissions || node.has_permissions(&Grantee::Room(room.clone())))
             .then_some(Refusal::GrantsPermissions(room))
     }
 
     /// Whether a permission that was given to a name in a room's roster is suspended at present.
-    fn has_paused_permissions(&self, room: &Room) -> bool {
-        let paused = self.contacts.stored().list().permissions.iter().filter(|grant| grant.is_paused);
+    fn has_paused_permissions(&self, room: &Room, node: &Parts<'_>) -> bool {
+        let paused = node.contacts.stored().list().permissions.iter().filter(|grant| grant.is_paused);
         let mut namings = paused.flat_map(|grant| &grant.namings);
         namings
             .any(|naming| self.rooms.membership().private().name_by_id(&naming.room).as_ref() == Some(room))

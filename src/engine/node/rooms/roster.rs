@@ -2,15 +2,13 @@
 //! room.
 //!
 //! The rooms subsystem edits the roster. This module resolves names, revokes the permissions that depended on
-//! a removed member, and builds the answers. Commands about leaves are handled earlier, in `fleet.rs`.
+//! a removed member, and builds the answers. `fleet.rs` carries out those about leaves.
 //!
 //! Each device in a roster has a name such as `ada/phone`, whose first part is the person.
 
-use std::time::Instant;
-
 use libp2p::PeerId;
 
-use super::{Node, contacts::Contacts, devices::sort_by_name, paired_rooms::Reply};
+use super::{RoomServices, devices::sort_by_name};
 use crate::{
     base::{
         features,
@@ -18,35 +16,58 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Refusal, reply,
+            Answer, Refusal,
+            devices::DeviceStatus,
+            reply,
             roster::{
-                Device, OtherRoom, Recovery, RemovalEffects, RemoveOptions, Roster, RosterAnswer,
-                RosterChange, RosterCommand, if_private,
+                Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions, Roster,
+                RosterAnswer, RosterChange, RosterCommand, if_private,
             },
         },
         directory::{Directory, single_device},
+        node::{
+            client::{Client, Origin, require},
+            contacts::Contacts,
+            paired_rooms::Reply,
+            parts::Parts,
+            removal::no_leaf,
+        },
         rooms::{AwaitedFile, Rooms},
         settings::Grantee,
     },
 };
 
-impl Node {
+impl RoomServices {
     /// Lists the devices of one room, or of all rooms.
-    pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
-        if !features::PRIVATE.is_built {
-            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
-        }
+    pub(crate) fn list_devices(
+        &self,
+        room: Option<Room>,
+        node: &Parts<'_>,
+    ) -> Result<Vec<DeviceStatus>, Refusal> {
+        require(features::PRIVATE)?;
         let rooms = match room {
             Some(room) => vec![self.rooms.membership().resolve_room(Some(room))?],
             None => self.rooms.membership().room_names().to_vec(),
         };
-        self.review_faults(Instant::now());
-        Ok(Answer::Devices(self.devices().list(&rooms)))
+        Ok(self.devices(node).list(&rooms))
     }
 
     /// Carries out a command. The answer to a change waits until the change is stored.
-    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, client: Reply) {
-        let result = self.run_roster_command(room, command);
+    pub(crate) fn on_roster_command(
+        &mut self,
+        room: Option<Room>,
+        command: &IfPrivate<RosterCommand>,
+        client: &Client,
+        node: &mut Parts<'_>,
+    ) -> Result<(), Refusal> {
+        let Some(command) = command.get().map(|command| &**command) else {
+            return Err(Refusal::NotPrivate(self.rooms.membership().resolve_room(room)?));
+        };
+        if let Some(answer) = self.change_fleet(room.as_ref(), command, node)? {
+            self.answer_fleet_change(answer, client, node);
+            return Ok(());
+        }
+        let answer = self.run_roster_command(room, command, node)?;
         let is_change = !matches!(
             command,
             RosterCommand::List
@@ -55,32 +76,46 @@ impl Node {
         );
         // A recovery also joins the room, so its answer waits for the files from which a restart learns the
         // node's rooms.
-        let client = match command {
-            RosterCommand::Recover(_) if is_change => self.choices.after_writes(client, &mut self.rooms),
-            _ => client,
+        let channel = match command {
+            RosterCommand::Recover(_) if is_change => self.after_writes(client.channel(), node),
+            _ => client.channel(),
         };
-        self.answer_with_roster(result, is_change, client);
+        self.answer_with_roster(answer, is_change, channel);
+        Ok(())
     }
 
-    /// Removes a device, or all devices of a person, from one private room.
-    pub(super) fn remove(
+    /// Removes a leaf, a device, or all devices of a person, from one private room.
+    ///
+    /// The removal of a leaf can be repeated, since its first attempt may not have reached the disk.
+    pub(crate) fn remove(
         &mut self,
-        room: Option<Room>,
+        room: Room,
         name: &PeerName,
         options: RemoveOptions,
-        is_remote: bool,
-        client: Reply,
-    ) {
-        let result = private_room(&self.rooms, room).and_then(|room| {
-            // `fleet.rs` has handled the command if the name means a leaf.
-            if options.keeps_invitation {
-                return Err(no_leaf(name));
-            }
-            let peers = self.directory().devices_to_remove(&room, name)?;
-            self.remove_members(&room, &peers, options.is_forced, is_remote)
-        });
+        client: &Client,
+        node: &mut Parts<'_>,
+    ) -> Result<(), Refusal> {
+        let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
+        if features::LEAVES.is_built
+            && let Some(leaf) = self.directory().leaf_to_change(name, Some(&room), &states)?
+        {
+            let answer = self.remove_found_leaf(leaf, options.keeps_invitation, node)?;
+            self.answer_fleet_change(answer, client, node);
+            return Ok(());
+        }
+        let room = self.rooms.membership().resolve_room(Some(room))?;
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotPrivate(room));
+        }
+        if options.keeps_invitation {
+            return Err(no_leaf(name));
+        }
+        let peers = self.directory().devices_to_remove(&room, name)?;
+        let answer =
+            self.remove_members(&room, &peers, options.is_forced, client.origin == Origin::Remote, node)?;
         let is_change = true;
-        self.answer_with_roster(result, is_change, client);
+        self.answer_with_roster(answer, is_change, client.channel());
+        Ok(())
     }
 
     /// Removes members from a room.
@@ -93,6 +128,7 @@ impl Node {
         peers: &[PeerId],
         is_forced: bool,
         is_remote: bool,
+        node: &mut Parts<'_>,
     ) -> Result<RosterAnswer, Refusal> {
         let before = self.rooms.roster(room)?;
         let mut devices = Vec::new();
@@ -105,27 +141,32 @@ impl Node {
         }
         // The companions are the other members that have joined by the same invitation.
         let companions = self.rooms.edit_rosters().remove_devices(room, peers, is_forced)?;
-        let effects = Box::new(self.complete_removal(before, &devices)?);
-        let has_permissions = peers.iter().any(|peer| self.has_permissions(&Grantee::Peer(*peer)));
-        self.devices()
+        let effects = Box::new(self.complete_removal(before, &devices, node)?);
+        let has_permissions = peers.iter().any(|peer| node.has_permissions(&Grantee::Peer(*peer)));
+        self.devices(node)
             .roster_after(room, RosterChange::Removed { devices, companions, has_permissions, effects })
     }
 
     /// Revokes the permissions that were granted to the removed names, and reports what access the devices
     /// still have. `before` is the roster before the removal.
-    fn complete_removal(&mut self, before: Roster, removed: &[Device]) -> Result<RemovalEffects, Refusal> {
+    fn complete_removal(
+        &mut self,
+        before: Roster,
+        removed: &[Device],
+        node: &mut Parts<'_>,
+    ) -> Result<RemovalEffects, Refusal> {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
         effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
-        let revoked = self.with_contacts(Contacts::review_named_permissions);
+        let revoked = node.with_contacts(self, Contacts::review_named_permissions);
         for permission in revoked.iter().map(|grant| grant.permission.to_string()) {
             if !effects.ended_permissions.contains(&permission) {
                 effects.ended_permissions.push(permission);
             }
         }
-        self.tunnels.with(|tunnels| tunnels.review(&*self.rooms));
+        node.tunnels.with(|tunnels| tunnels.review(&self.rooms));
         // For each removed device, report the contact name and the permissions that it still has here.
-        effects.holders = self.with_contacts(|contacts, cx| {
+        effects.holders = node.with_contacts(self, |contacts, cx| {
             removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()
         });
         effects.holders.retain(|holder| {
@@ -144,7 +185,7 @@ impl Node {
                 is_other_member && (is_of_gone_person || was_just_removed)
             });
             if !devices.is_empty() {
-                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
+                let has_permissions = node.has_permissions(&Grantee::Room(room.clone()));
                 effects.other_rooms.push(OtherRoom { room, devices, has_permissions });
             }
         }
@@ -171,6 +212,7 @@ impl Node {
         &mut self,
         room: Option<Room>,
         command: &RosterCommand,
+        node: &mut Parts<'_>,
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             // A room that is being recovered need not be joined yet.
@@ -180,7 +222,7 @@ impl Node {
         };
         let change = match command {
             RosterCommand::List => RosterChange::None,
-            RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
+            RosterCommand::Rollout(subject) => return self.devices(node).rollout(&room, subject),
             // `fleet.rs` handles this command in a build that has leaves.
             RosterCommand::Approve { device, .. } => return Err(no_leaf(device)),
             RosterCommand::Rename(peer, name) => {
@@ -189,7 +231,7 @@ impl Node {
                     matches!(peer, PeerName::Word(nick) if nick == self.rooms.membership().nick());
                 // `&[false]` searches only the devices that are not removed.
                 let devices = match self.directory().in_roster(&roster, peer, &[false]) {
-                    Err(_) if is_own_nick => vec![*self.swarm.local_peer_id()],
+                    Err(_) if is_own_nick => vec![*node.swarm.local_peer_id()],
                     devices => devices?,
                 };
                 if let Some(peer) = single_device(peer, &devices)? {
@@ -204,17 +246,22 @@ impl Node {
             RosterCommand::MakeCode { is_repeatable } => {
                 new_code(self.rooms.edit_rosters().make_recovery_code(&room, *is_repeatable)?)
             }
-            RosterCommand::Recover(recovery) => return self.recover(room, recovery),
+            RosterCommand::Recover(recovery) => return self.recover(room, recovery, node),
         };
-        self.devices().roster_after(&room, change)
+        self.devices(node).roster_after(&room, change)
     }
 
     /// Opens a room with its recovery code, and makes this node an owner. A preview only returns the
     /// resulting roster.
-    fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
+    fn recover(
+        &mut self,
+        room: Room,
+        recovery: &Recovery,
+        node: &mut Parts<'_>,
+    ) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
-        self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
-        self.choices.remember_room(&room, self.rooms.membership().room_names());
+        self.in_rooms(node, |rooms, cx| rooms.open_by_code(&room, code, cx))?;
+        node.choices.remember_room(&room, self.rooms.membership().room_names());
         let roster = self.rooms.roster(&room)?;
         // If a name fits both present and removed devices, `remove` means the present ones (`false`), and
         // `keep` the removed ones (`true`).
@@ -228,8 +275,8 @@ impl Node {
         if !recovery.is_preview {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
-            self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
-            return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
+            self.on_chosen(&room, node);
+            return self.devices(node).roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         // A stored code of the first format is not bound to the key of the room's first owners, so it cannot
@@ -244,11 +291,7 @@ impl Node {
 
     /// Sends the answer to a command. If the command `is_change`, the answer waits until the private rooms
     /// are stored.
-    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, client: Reply) {
-        let mut answer = match result {
-            Ok(answer) => answer,
-            Err(refusal) => return reply(&client, Err(refusal)),
-        };
+    fn answer_with_roster(&mut self, mut answer: RosterAnswer, is_change: bool, client: Reply) {
         sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
         if is_change {
@@ -301,10 +344,6 @@ fn resolve_names(
         }
     }
     Ok(peers)
-}
-
-pub(super) fn no_leaf(name: &PeerName) -> Refusal {
-    Refusal::Private(format!("'{name}' is no leaf of this node; 'warren members' lists those"))
 }
 
 fn find_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {

@@ -95,13 +95,14 @@ mod tests {
     fn a_node_waits_for_its_bootstrap_peer_unless_it_has_been_ready() {
         let config = Config { rooms: vec![room("den")], ..config() };
         let node = node(&config);
+        let rooms = &node.rooms.get().expect("built").rooms;
         let now = Instant::now();
         let unanswered = BootstrapPeers::new([addr("/ip4/192.0.2.1/tcp/1")], now);
         let later = now + READY_ALONE_DELAY;
         let mut readiness = Readiness::new(now);
-        assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_err());
-        assert!(readiness.check(&config, &node.rooms, &BootstrapPeers::new([], now), later).is_ok());
-        assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_ok());
+        assert!(readiness.check(&config, rooms, &unanswered, later).is_err());
+        assert!(readiness.check(&config, rooms, &BootstrapPeers::new([], now), later).is_ok());
+        assert!(readiness.check(&config, rooms, &unanswered, later).is_ok());
     }
 
     #[test]

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use async_channel::Sender;
 
-use super::settings;
 use crate::{
     base::{
         features::{self, Optional},
@@ -16,8 +15,9 @@ use crate::{
         model::{Content, Room, large::PayloadId},
     },
     engine::{
-        api::{Answer, PayloadCommand, Refusal, Request, Storage, reply},
+        api::{Answer, PayloadCommand, Refusal, Storage, reply},
         blobs::{Blobs, Event, View},
+        node::settings,
         room_members::RoomEvent,
         rooms::Rooms,
         settings::Config,
@@ -28,12 +28,9 @@ use crate::{
     },
 };
 
-/// The store of the large payloads, and a `quit` command that waits for them.
+/// The store of the large payloads.
 pub(super) struct LargePayloads {
     payloads: Optional<Blobs, { features::HAS_LARGE as usize }>,
-    /// The `quit` command, which waits while neighbours fetch the large payloads that this node has
-    /// published.
-    pending_quit: Option<Request>,
 }
 
 /// A message that refers to a large payload, ready to be sent.
@@ -57,7 +54,7 @@ impl LargePayloads {
             }
             payloads
         });
-        LargePayloads { payloads, pending_quit: None }
+        LargePayloads { payloads }
     }
 
     /// Returns the maximum size of a large payload, in bytes.
@@ -90,12 +87,9 @@ impl LargePayloads {
         self.payloads.run(Blobs::end).await;
     }
 
-    /// Returns the `quit` command once it no longer waits for a large payload.
-    pub(super) fn take_ready_quit(&mut self) -> Option<Request> {
-        if self.pending_quit.is_some() && self.payloads.get().is_some_and(Blobs::is_confirming) {
-            return None;
-        }
-        self.pending_quit.take()
+    /// Whether a confirmation waits for neighbours to fetch a large payload.
+    pub(super) fn is_confirming(&self) -> bool {
+        self.payloads.get().is_some_and(Blobs::is_confirming)
     }
 
     /// Carries out a command. Returns a message if the rooms have to send one.
@@ -156,18 +150,14 @@ impl LargePayloads {
         }
     }
 
-    /// Holds a `quit` command until neighbours have all large payloads. The node stops when
-    /// [`Self::take_ready_quit`] returns the command.
-    pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
+    /// Begins to wait until neighbours have all large payloads. See [`Self::is_confirming`].
+    pub(super) fn confirm_all(&mut self, rooms: &Rooms, mesh: &Router) {
         if let Some((payloads, view)) = self.store_and_view(rooms, mesh) {
             for room in view.rooms.membership().room_names() {
                 // `u32::MAX` covers all of this node's messages, and `None` means that no client awaits an
                 // answer.
                 payloads.confirm(room.clone(), u32::MAX, None, &view);
             }
-        }
-        if let Some(earlier) = self.pending_quit.replace(request) {
-            reply(&earlier.answer, Ok(Answer::Done));
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair};
 
-use super::{behaviour::Behaviour, link_reports::LinkReports, seclusion::Seclusion};
+use super::{link_reports::LinkReports, seclusion::Seclusion};
 use crate::{
     base::{
         features::{self, Optional},
@@ -17,6 +17,7 @@ use crate::{
         api::{Handle, advice::NOTHING_TO_DO},
         directory::leaves::{LeafEntry, LeafList},
         leaves::{Event, Leaves},
+        node::behaviour::Behaviour,
         rooms::Rooms,
         settings::Kept,
     },

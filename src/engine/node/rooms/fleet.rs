@@ -5,16 +5,12 @@
 //! leaves, which it calls its fleet.
 //!
 //! `Leaves` has a part for each role: `hub` is this node's state as a hub, and `leaf` its state as a leaf.
-//!
-//! Leaves have few commands of their own: `invite`, `remove` and `revoke` serve members too. So
-//! [`Node::intercept_leaf_request`] sees each command first. It and its helpers return an `Option<Request>`:
-//! `Some` passes the request on to the ordinary handlers, and `None` means that it is dealt with.
 
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, paired_rooms::Reply, without_self};
+use super::RoomServices;
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -24,10 +20,11 @@ use crate::{
             roster_name::RosterName,
         },
         random,
+        store::Written,
     },
     engine::{
         api::{
-            Answer, Command, Refusal, Request, TunnelCommand, reply,
+            Answer, Refusal, reply,
             roster::{
                 IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
                 RosterCommand, if_private,
@@ -35,6 +32,7 @@ use crate::{
         },
         directory::{Directory, leaves::FoundLeaf},
         leaves::{Approval, Leaves, Renaming, hub_of},
+        node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
         tunnels::limits::FLEET_NODES,
@@ -44,67 +42,67 @@ use crate::{
 
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 
-impl Node {
+impl RoomServices {
     /// Lets the links do the work that is due, and applies what has changed to the other subsystems.
-    pub(super) fn poll_leaves(&mut self, now: Instant) {
+    pub(crate) fn poll_leaves(&mut self, now: Instant, node: &mut Parts<'_>) {
         // A leaf that has moved to another room of this hub chooses its name again, so it loses its
         // permissions.
         while let Some(leaves) = self.leaves.get_mut()
             && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
         {
-            self.with_contacts(|contacts, cx| contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx));
+            node.with_contacts(self, |contacts, cx| {
+                contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx)
+            });
         }
         let Some(leaves) = self.leaves.get() else { return };
         let rooms = self.rooms.membership().room_names();
         let absent_hub = leaves.leaf.hub().filter(|(_, invitation)| !rooms.contains(&invitation.room));
-        if self.contacts.set_absent_hub(absent_hub.map(|(hub, _)| *hub)) {
-            self.with_contacts(|contacts, cx| contacts.apply(cx));
+        if node.contacts.set_absent_hub(absent_hub.map(|(hub, _)| *hub)) {
+            node.with_contacts(self, |contacts, cx| contacts.apply(cx));
         }
         let Some(leaves) = self.leaves.get_mut() else { return };
-        let table = &self.connections.table;
+        let table = &node.connections.table;
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         // Reports a fault if a leaf's key is in use at two addresses.
-        if let Some((peer, addrs)) = self.connections.same_key.take_found() {
+        if let Some((peer, addrs)) = node.connections.same_key.take_found() {
             leaves.hub.report_duplicate_key(&peer, &addrs);
         }
         if let Some(name) = leaves.leaf.take_new_name() {
-            self.choices.set_nick(Some(&name));
+            node.choices.set_nick(Some(&name));
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
         // A leaf's hub is a contact, so only a second contact counts.
-        let has_other_duties =
-            self.contacts.stored().list().contacts.len() > 1 || self.reloads.config().is_relay;
+        let has_other_duties = node.contacts.stored().list().contacts.len() > 1 || node.config.is_relay;
         if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
-            self.on_seclusion_changed(hub, now);
+            self.on_seclusion_changed(hub, now, node);
         }
     }
 
     /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion: a node that is nothing
     /// but a leaf looks for no other peers.
-    fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
+    fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant, node: &mut Parts<'_>) {
         let is_only_leaf = self.leaves.is_only_leaf();
-        let config = self.reloads.config();
-        self.connections.is_static = config.no_discovery || is_only_leaf;
-        let bootstrap = config.bootstrap.clone();
-        let dialled: Vec<PeerId> = self
+        node.connections.is_static = node.config.no_discovery || is_only_leaf;
+        let bootstrap = node.config.bootstrap.clone();
+        let dialled: Vec<PeerId> = node
             .swarm
             .connected_peers()
-            .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
+            .filter(|peer| **peer != hub && node.connections.table.dialled(peer).is_some())
             .copied()
             .collect();
-        self.set_bootstrap(&bootstrap, now);
+        self.set_bootstrap(&bootstrap, now, node);
         for peer in dialled {
             // With a direct connection to the hub, another peer is needed only if a subsystem has leased it,
             // that is, asked to keep its connection.
-            if self.leaves.seclusion().is_direct() && !self.connections.is_leased(&peer) {
+            if self.leaves.seclusion().is_direct() && !node.connections.is_leased(&peer) {
                 // The peer may have disconnected in the meantime.
-                let _ = self.swarm.disconnect_peer_id(peer);
+                let _ = node.swarm.disconnect_peer_id(peer);
             }
         }
-        self.ask_peers_for_stun();
+        node.ask_peers_for_stun();
         if !is_only_leaf {
-            for peer in self.swarm.connected_peers() {
+            for peer in node.swarm.connected_peers() {
                 self.rooms.membership_mut().on_private_peer(*peer);
             }
         }
@@ -112,28 +110,28 @@ impl Node {
 
     /// Sets the peers to stay connected to: those of the `configured` addresses that are still needed,
     /// and the hub of a leaf.
-    pub(super) fn set_bootstrap(&mut self, configured: &[Multiaddr], now: Instant) {
-        let configured = without_self(configured, *self.swarm.local_peer_id());
-        self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(configured), now);
+    pub(crate) fn set_bootstrap(&mut self, configured: &[Multiaddr], now: Instant, node: &mut Parts<'_>) {
+        let configured = without_self(configured, *node.swarm.local_peer_id());
+        node.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(configured), now);
     }
 
     /// Reads the state files of the hub and the leaf if they were unreadable and can be read now, and updates
     /// the faults about leaves.
-    pub(super) fn review_leaves(&mut self) {
+    pub(super) fn review_leaves(&mut self, node: &mut Parts<'_>) {
         let Some(leaves) = self.leaves.get_mut() else { return };
         leaves.hub.take_recovered();
         leaves.leaf.take_recovered(&mut leaves.links);
-        faults!(self.api.faults, Kind::Damaged)
+        faults!(node.api.faults, Kind::Damaged)
             .set(&"leaves", leaves.advice_on_lost_file(&self.rooms).map(String::from));
         // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
-        let relayed_peers = self
+        let relayed_peers = node
             .swarm
             .connected_peers()
-            .filter(|peer| leaves.hub.is_used() && self.connections.table.is_relayed(peer))
+            .filter(|peer| leaves.hub.is_used() && node.connections.table.is_relayed(peer))
             .count();
         let why = "this hub has nearly all circuits that a relay gives one peer, so the relay refuses further leaves; open a port for the hub, and invite anew";
         let is_near_circuit_limit = relayed_peers as u64 + 1 >= RELAY_CIRCUITS_PER_PEER;
-        faults!(self.api.faults, Kind::Unavailable).set(&"leaves", is_near_circuit_limit.then(|| why.into()));
+        faults!(node.api.faults, Kind::Unavailable).set(&"leaves", is_near_circuit_limit.then(|| why.into()));
     }
 
     /// Accepts a leaf's invitation from the configuration, unless the leaf has moved to another hub since.
@@ -142,20 +140,21 @@ impl Node {
         room: &Room,
         secret: &Secret,
         config: &Config,
+        node: &mut Parts<'_>,
     ) -> Result<(), Refusal> {
         let invitation =
             Invitation { room: room.clone(), addrs: config.bootstrap.clone(), secret: Some(secret.clone()) };
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
         // A file that cannot be read may record a move. In either case, only the leaf's own room is joined.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
-            return self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx));
+            return self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx));
         }
         if let Some(other) = self.other_leaf_room(room) {
             return Err(Refusal::NotAdmitted(format!(
                 "this node is a leaf in '{other}' already; leave that room first"
             )));
         }
-        match self.become_leaf(invitation) {
+        match self.become_leaf(invitation, node) {
             // The leaf has lost the file that recorded its move: its history records a link to a hub. It must
             // not return to the old hub.
             Err(Refusal::Contact(_))
@@ -181,7 +180,11 @@ impl Node {
     ///
     /// A leaf also leaves its former room in this step. The user may be logged in through the former hub, and
     /// could then give no further command.
-    pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
+    pub(super) fn become_leaf(
+        &mut self,
+        mut invitation: Invitation,
+        node: &mut Parts<'_>,
+    ) -> Result<(), Refusal> {
         let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
         let room = &invitation.room.clone();
         let hub = hub_of(&invitation).ok_or_else(|| {
@@ -217,7 +220,7 @@ impl Node {
             return Err(Refusal::Private(why));
         }
         let is_adopted = membership.knows_private_room(room) && !leaves.leaf.is_in(room);
-        self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx))?;
+        self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx))?;
         // The hub must not get the messages of a room that this node had for itself: one that has messages,
         // and no record of a link to a hub.
         if is_adopted
@@ -228,102 +231,45 @@ impl Node {
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
-        self.add_hub_contact(hub, former_hub.map(|(hub, _)| hub))?;
+        self.add_hub_contact(hub, former_hub.map(|(hub, _)| hub), node)?;
         if let Some(former_room) = former_room {
             // The answer to the command waits for the same files.
             let (unheard, _) = async_channel::bounded(1);
             let deletes = false;
-            self.leave_permanently(&former_room, deletes, unheard);
+            self.leave_permanently(&former_room, deletes, unheard, node);
         }
-        self.choices.add_paired_room(room, self.rooms.membership().room_names());
+        node.choices.add_paired_room(room, self.rooms.membership().room_names());
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
         }
-        self.poll_leaves(Instant::now());
+        self.poll_leaves(Instant::now(), node);
         Ok(())
     }
 
     /// Adds the hub as the contact named `hub`. A former hub loses that name and all its permissions.
-    fn add_hub_contact(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
+    fn add_hub_contact(
+        &mut self,
+        hub: PeerId,
+        former: Option<PeerId>,
+        node: &mut Parts<'_>,
+    ) -> Result<(), Refusal> {
         if let Some(former) = former.filter(|former| *former != hub) {
-            self.with_contacts(|contacts, cx| contacts.remove(former, cx));
+            node.with_contacts(self, |contacts, cx| contacts.remove(former, cx));
         }
-        match (self.contacts.stored().list().get(&hub), leaf::HUB.parse(), random::bytes()) {
-            (None, Ok(name), Ok(secret)) => self.contacts.add(name, hub, secret),
+        match (node.contacts.stored().list().get(&hub), leaf::HUB.parse(), random::bytes()) {
+            (None, Ok(name), Ok(secret)) => node.contacts.add(name, hub, secret),
             // The hub is a contact already, or the system has no random numbers.
             _ => Ok(()),
         }
     }
 
-    /// Handles a request if it is about leaves, and otherwise returns it.
-    pub(super) fn intercept_leaf_request(&mut self, request: Request) -> Option<Request> {
-        let is_only_leaf = self.leaves.is_only_leaf();
-        let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
-        // Each arm returns early or yields a result, in which `Ok(None)` passes the request on.
-        let result = match &request.command {
-            // A leaf's messages are confirmed by its hub, and not by neighbours.
-            Command::Confirm { room, .. }
-                if self
-                    .rooms
-                    .membership()
-                    .resolve_room(room.clone())
-                    .is_ok_and(|room| leaves.leaf.is_in(&room)) =>
-            {
-                leaves.leaf.confirm(request.answer, &mut self.rooms, &mut leaves.links, Instant::now());
-                return None;
-            }
-            Command::Roster(room, _)
-                if room.as_ref().map_or(is_only_leaf, |room| leaves.leaf.is_in(room)) =>
-            {
-                Err(Refusal::NotAdmitted(
-                    "this node is a leaf, and knows no members; run the command at its hub".into(),
-                ))
-            }
-            Command::Nick(nick) => leaves.leaf.check_nick(nick, &self.rooms).map(|()| None),
-            // That would suspend the permissions through which the hub could undo it.
-            Command::Leave(room) | Command::Forget(room) if request.is_remote && leaves.leaf.is_in(room) => {
-                Err(Refusal::LocalOnly)
-            }
-            Command::Forget(room) if leaves.leaf.is_in(room) => {
-                leaves.leaf.on_left();
-                Ok(None)
-            }
-            Command::Tunnel(TunnelCommand::Open(open))
-                if leaves.hub.has(&open.peer) && !self.connections.table.has(&open.peer) =>
-            {
-                Err(Refusal::Tunnel("the leaf is not connected to this hub".into()))
-            }
-            Command::Accept(Invitation { secret: Some(Secret { is_leaf: true, .. }), .. }) => {
-                return self.join_hub(request);
-            }
-            Command::Revoke { room, keepers: false } => match self.revoke_leaf_invitations(room.clone()) {
-                Ok(answer) => return self.finish_revocation(request, answer),
-                Err(refusal) => Err(refusal),
-            },
-            command => match self.change_fleet(command, request.client) {
-                Ok(Some(answer)) => return self.answer_when_written(answer, request.answer),
-                other => other,
-            },
-        };
-        let Some(result) = result.transpose() else { return Some(request) };
-        reply(&request.answer, result);
-        None
-    }
-
-    /// Accepts a leaf's invitation. The answer waits until the hub is stored, and the permissions of a former
-    /// hub are gone.
-    fn join_hub(&mut self, request: Request) -> Option<Request> {
-        let (sender, pending_answer) = async_channel::bounded(1);
-        self.change_and_store(request.command, request.client, sender);
-        let leaves = self.leaves.get()?;
-        let writes = vec![leaves.leaf.file().written(), self.contacts.stored().file().written()];
-        leaves.reply_when_written(pending_answer, writes, request.answer);
-        None
-    }
-
     /// Revokes the invitations of leaves to a room. Returns an answer if that completes the command, because
     /// this node is no owner and so cannot revoke the invitations of members.
-    fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<Option<Answer>, Refusal> {
+    pub(super) fn revoke_leaf_invitations(
+        &mut self,
+        room: Option<Room>,
+        node: &mut Parts<'_>,
+    ) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         leaves.hub.check_file()?;
         let Ok(room) = rooms.membership().resolve_room(room) else { return Ok(None) };
@@ -332,88 +278,81 @@ impl Node {
         }
         let roster = rooms.roster(&room)?;
         let is_owner = roster.devices.iter().any(|device| device.is_local && device.role == Role::Owner);
-        if is_owner { Ok(None) } else { self.fleet_answer(&room, RosterChange::RevokedAll).map(Some) }
-    }
-
-    /// Answers a revocation if there is an `answer`, and otherwise returns the request so that the invitations of
-    /// members are revoked too.
-    ///
-    /// The answer waits for the hub's file even if no invitation was open, because an earlier attempt may
-    /// have failed to write the file.
-    fn finish_revocation(&mut self, mut request: Request, answer: Option<Answer>) -> Option<Request> {
-        let leaves = self.leaves.get_mut()?;
-        let (sender, pending_answer) = async_channel::bounded(1);
-        let written = leaves.hub.save().written();
-        // Whoever answers the request writes to `sender`. That answer reaches the client after the write.
-        let client = std::mem::replace(&mut request.answer, sender);
-        leaves.reply_when_written(pending_answer, vec![written], client);
-        if let Some(answer) = answer {
-            reply(&request.answer, Ok(answer));
-            return None;
+        if is_owner {
+            return Ok(None);
         }
-        Some(request)
+        Ok(Some(Answer::Roster(if_private(
+            self.devices(node).roster_after(&room, RosterChange::RevokedAll)?,
+        ))))
     }
 
-    /// Sends the answer of [`Self::change_fleet`] when all files that the command has changed are on disk.
-    fn answer_when_written(&mut self, answer: Answer, client: Reply) -> Option<Request> {
-        let mut writes = vec![self.leaves.get_mut()?.hub.save().written()];
-        let (mut sender, pending_answer) = async_channel::bounded(1);
-        match &answer {
-            Answer::Invitation { .. } => {
-                writes.extend(self.rooms.membership_mut().keys_written());
-                sender = self.choices.after_writes(sender, &mut self.rooms);
-            }
-            Answer::Roster(roster) => match &roster.get()?.change {
-                RosterChange::Leaves { removed, .. } if removed.is_empty() => {}
-                RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } => {
-                    writes.push(self.contacts.stored().file().written());
-                }
-                _ => {}
-            },
-            _ => {}
-        }
-        reply(&sender, Ok(answer));
-        self.leaves.get()?.reply_when_written(pending_answer, writes, client);
-        None
+    /// Wraps a client's channel, so that the answer waits until the hub's file and the `other` ones are written.
+    pub(super) fn after_hub_file(&mut self, mut others: Vec<Written>, client: Reply) -> Reply {
+        let Some(leaves) = self.leaves.get_mut() else { return client };
+        others.push(leaves.hub.save().written());
+        leaves.after_writes(others, client)
     }
 
-    /// Carries out a command that changes the hub's state file, which records its leaves and their
-    /// invitations. Returns `None` for any other command.
-    fn change_fleet(&mut self, command: &Command, client: u32) -> Result<Option<Answer>, Refusal> {
-        let (leaves, rooms) = self.leaves_and_rooms()?;
-        let (room, command) = match command {
-            Command::Invite { room, name, terms, .. } if terms.is_leaf => {
-                return self.invite_leaves(room.clone(), name.as_ref(), *terms, client).map(Some);
-            }
-            Command::Remove { room, peer, options } => {
-                return self.remove_leaf(peer, room.as_ref(), options.keeps_invitation);
-            }
-            // An invitation of a member is not for this module, but must not use the name of a leaf.
-            Command::Invite { room, name: Some(name), .. } => {
-                if let Ok(room) = rooms.membership().resolve_room(room.clone()) {
-                    leaves.hub.check_member_name(name, &room, rooms)?;
-                }
-                return Ok(None);
-            }
-            Command::Roster(room, command) => (room.as_ref(), command.get().ok_or(NOT_BUILT)?),
-            _ => return Ok(None),
+    /// Wraps the channel of a client that has made this node a leaf, so that the answer waits until the hub is
+    /// stored, and the permissions of a former hub are gone.
+    pub(super) fn after_hub_is_stored(&self, client: Reply, node: &Parts<'_>) -> Reply {
+        let Some(leaves) = self.leaves.get() else { return client };
+        leaves
+            .after_writes(vec![leaves.leaf.file().written(), node.contacts.stored().file().written()], client)
+    }
+
+    /// Answers a command that has changed the leaves, when all files that it has changed are on disk.
+    pub(super) fn answer_fleet_change(
+        &mut self,
+        answer: RosterAnswer,
+        client: &Client,
+        node: &mut Parts<'_>,
+    ) {
+        let has_ended_permissions = match &answer.change {
+            RosterChange::Leaves { removed, .. } => !removed.is_empty(),
+            change => matches!(change, RosterChange::LeafRenamed { .. }),
         };
-        match &**command {
+        let contacts = has_ended_permissions.then(|| node.contacts.stored().file().written());
+        let channel = self.after_hub_file(Vec::from_iter(contacts), client.channel());
+        reply(&channel, Ok(Answer::Roster(if_private(answer))));
+    }
+
+    /// Whether a peer is a leaf of this hub.
+    pub(crate) fn has_leaf(&self, peer: &PeerId) -> bool {
+        self.leaves.get().is_some_and(|leaves| leaves.hub.has(peer))
+    }
+
+    /// Carries out a command about a roster if it concerns a leaf or an invitation of leaves, and otherwise
+    /// returns `None`.
+    pub(super) fn change_fleet(
+        &mut self,
+        room: Option<&Room>,
+        command: &RosterCommand,
+        node: &mut Parts<'_>,
+    ) -> Result<Option<RosterAnswer>, Refusal> {
+        let is_only_leaf = self.leaves.is_only_leaf();
+        let Ok((leaves, rooms)) = self.leaves_and_rooms() else { return Ok(None) };
+        if room.map_or(is_only_leaf, |room| leaves.leaf.is_in(room)) {
+            return Err(Refusal::NotAdmitted(
+                "this node is a leaf, and knows no members; run the command at its hub".into(),
+            ));
+        }
+        match command {
             RosterCommand::Revoke(id) => {
                 let Some(room) = leaves.hub.revoke(*id, rooms) else { return Ok(None) };
-                self.fleet_answer(&room, RosterChange::Revoked(*id)).map(Some)
+                self.devices(node).roster_after(&room, RosterChange::Revoked(*id)).map(Some)
             }
             RosterCommand::Approve { device, is_forced } => {
                 let device = self.directory().waiting_device(device, room)?;
                 let (leaves, rooms) = self.leaves_and_rooms()?;
                 let Approval { room, peer, replaced: removed, dropped_commands } =
                     leaves.hub.approve(device, *is_forced, rooms, &mut leaves.links)?;
-                let mut access = self.revoke_access(&removed);
+                let mut access = self.revoke_access(&removed, node);
                 access.dropped_commands = dropped_commands;
                 let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
-                self.fleet_answer(&room, change).map(Some)
+                self.devices(node).roster_after(&room, change).map(Some)
             }
-            RosterCommand::Rename(device, name) => self.rename_leaf(device, name, room),
+            RosterCommand::Rename(device, name) => self.rename_leaf(device, name, room, node),
             _ => Ok(None),
         }
     }
@@ -425,7 +364,8 @@ impl Node {
         device: &PeerName,
         name: &RosterName,
         room: Option<&Room>,
-    ) -> Result<Option<Answer>, Refusal> {
+        node: &mut Parts<'_>,
+    ) -> Result<Option<RosterAnswer>, Refusal> {
         let found = self.directory().leaf_to_change(device, room, &[LeafState::Enrolled])?;
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let Some(leaf) = found else {
@@ -441,30 +381,31 @@ impl Node {
             leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
         if is_changed {
             access.dropped_commands = dropped_commands;
-            self.with_contacts(|contacts, cx| {
+            node.with_contacts(self, |contacts, cx| {
                 contacts.revoke_leaf(leaf.peer, &mut access, cx);
                 access.holders.extend(contacts.remaining_access(leaf.peer, cx));
             });
         }
         let change = RosterChange::LeafRenamed { peer: leaf.peer, former: leaf.name, access };
-        self.fleet_answer(&leaf.room, change).map(Some)
+        self.devices(node).roster_after(&leaf.room, change).map(Some)
     }
 
     /// Creates an invitation for leaves, which makes this node their hub.
-    fn invite_leaves(
+    pub(super) fn invite_leaves(
         &mut self,
         room: Option<Room>,
         group: Option<&RosterName>,
         terms: Terms,
-        client: u32,
-    ) -> Result<Answer, Refusal> {
+        client: &Client,
+        node: &mut Parts<'_>,
+    ) -> Result<(), Refusal> {
         let room = match room {
             // The room need not exist yet.
             Some(room) => room,
             None => self.rooms.membership().resolve_room(None)?,
         };
-        let local = *self.swarm.local_peer_id();
-        let addrs: Vec<_> = self
+        let local = *node.swarm.local_peer_id();
+        let addrs: Vec<_> = node
             .connectivity()
             .addresses_for_users()
             .into_iter()
@@ -490,9 +431,13 @@ impl Node {
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
             return Err(Refusal::Private(why.into()));
         }
-        let (_, room_existed) =
-            self.report_if_founded(&room, client, |rooms, cx| rooms.join_or_create_private(&room, cx))?;
-        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
+        let (_, room_existed) = self.report_if_founded(
+            &room,
+            client.number,
+            |rooms, cx| rooms.join_or_create_private(&room, cx),
+            node,
+        )?;
+        self.on_chosen(&room, node);
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
             group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
@@ -502,56 +447,49 @@ impl Node {
         let issue = invitation_id(&secret)
             .ok()
             .map(|id| if_private(IssuedInvitation { id, role: secret.role, terms }));
-        Ok(Answer::Invitation {
+        let answer = Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
-            is_local: self.connectivity().is_local_only(&self.meeting),
+            is_local: node.connectivity().is_local_only(node.meeting),
             room_existed,
             issue,
-        })
-    }
-
-    /// Removes a leaf, or a device that waits for approval. Returns `None` if `name` means neither.
-    ///
-    /// A removal can be repeated, since its first attempt may not have reached the disk.
-    fn remove_leaf(
-        &mut self,
-        name: &PeerName,
-        room: Option<&Room>,
-        keeps_invitation: bool,
-    ) -> Result<Option<Answer>, Refusal> {
-        let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
-        let Some(leaf) = self.directory().leaf_to_change(name, room, &states)? else { return Ok(None) };
-        Ok(Some(Answer::Roster(if_private(self.remove_found_leaf(leaf, keeps_invitation)?))))
+        };
+        let keys_written = Vec::from_iter(self.rooms.membership_mut().keys_written());
+        let channel = self.after_hub_file(keys_written, client.channel());
+        reply(&self.after_writes(channel, node), Ok(answer));
+        Ok(())
     }
 
     pub(super) fn remove_found_leaf(
         &mut self,
         FoundLeaf { peer, room, .. }: FoundLeaf,
         keeps_invitation: bool,
+        node: &mut Parts<'_>,
     ) -> Result<RosterAnswer, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
-        let access = self.revoke_access(&[peer]);
-        self.devices()
+        let access = self.revoke_access(&[peer], node);
+        self.devices(node)
             .roster_after(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed, access })
     }
 
     /// Revokes the permissions of removed leaves, closes all that is open with them, and reports what access
     /// they still have.
-    fn revoke_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
+    fn revoke_access(&mut self, removed: &[PeerId], node: &mut Parts<'_>) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
-            self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
+            node.with_contacts(self, |contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.expire_messages_to(&|recipient| *recipient == peer, &directory));
-            access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
+            access
+                .holders
+                .extend(node.with_contacts(self, |contacts, cx| contacts.remaining_access(peer, cx)));
             // The leaf may not be connected.
-            let _ = self.swarm.disconnect_peer_id(peer);
+            let _ = node.swarm.disconnect_peer_id(peer);
         }
         for Roster { room, mut devices, .. } in self.rooms.rosters() {
             devices.retain(|device| !device.is_removed && removed.contains(&device.peer));
             if !devices.is_empty() {
-                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
+                let has_permissions = node.has_permissions(&Grantee::Room(room.clone()));
                 access.rooms.push(OtherRoom { room, devices, has_permissions });
             }
         }
@@ -561,12 +499,13 @@ impl Node {
     /// Lists the nodes that this node controls remotely (`--fleet`, the other meaning of "fleet"), with the
     /// leaves of the rooms that the option names. Without the option, `or_members` allows the members of all
     /// rooms instead, and all leaves are added.
-    pub(super) fn remotely_controlled_nodes(
+    pub(crate) fn remotely_controlled_nodes(
         &self,
         or_members: bool,
+        node: &Parts<'_>,
     ) -> Result<Vec<(PeerId, Option<Nick>)>, Refusal> {
         let membership = self.rooms.membership();
-        let fleet = &self.reloads.config().tunnels.fleet;
+        let fleet = &node.config.tunnels.fleet;
         let mut nodes = vec![(membership.local(), Some(membership.nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {
@@ -598,14 +537,8 @@ impl Node {
         if fleet.is_empty() {
             nodes.truncate(1 + FLEET_NODES);
         }
-        self.devices().add_leaves_to_fleet(&mut nodes, fleet);
+        self.devices(node).add_leaves_to_fleet(&mut nodes, fleet);
         Ok(nodes)
-    }
-
-    /// Returns the answer to a command that has made `change`: the room's members and leaves.
-    fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
-        let answer = self.devices().roster_after(room, change)?;
-        Ok(Answer::Roster(if_private(answer)))
     }
 
     fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use super::{
-    Node,
+    RoomServices,
     remote::{self, ExecHolders},
 };
 use crate::{
@@ -17,13 +17,14 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, AnswerSender, Command, Refusal,
+            Answer, Command, Refusal,
             boards::{Announced, Candidate, Candidates, Exclusion, Presence, Scope},
             devices::{DeviceRole, DeviceStatus},
             internal::BoardRequest,
-            reply, reply_when_stored,
+            reply_when_stored,
         },
         boards::Boards,
+        node::{client::Client, parts::Parts},
         rooms::limits::PRESENCE_INTERVAL,
         settings::{Config, Grantee},
         tunnels::Tunnels,
@@ -41,9 +42,9 @@ pub(super) fn open(config: &Config, now: Instant) -> Boards {
     boards
 }
 
-impl Node {
+impl RoomServices {
     /// Records the profiles of other devices, and announces this node's profile if it has changed.
-    pub(super) fn poll_boards(&mut self, now: Instant) {
+    pub(super) fn poll_boards(&mut self, now: Instant, node: &mut Parts<'_>) {
         let Some(boards) = self.boards.get_mut() else { return };
         let of_members = self.rooms.membership_mut().take_new_profiles();
         let of_leaves =
@@ -51,8 +52,8 @@ impl Node {
         for (peer, profile) in of_members.iter().chain(of_leaves.iter()) {
             boards.known.note(*peer, profile);
         }
-        let permits_jobs = self.tunnels.get().is_some_and(Tunnels::permits_jobs);
-        let has_runner = self.tunnels.get().is_some_and(Tunnels::accepts_jobs);
+        let permits_jobs = node.tunnels.get().is_some_and(Tunnels::permits_jobs);
+        let has_runner = node.tunnels.get().is_some_and(Tunnels::accepts_jobs);
         let Some(profile) = boards.poll(permits_jobs, has_runner, now) else { return };
         self.rooms.membership_mut().set_profile(profile, now);
         if let Some(leaves) = self.leaves.get_mut() {
@@ -60,10 +61,10 @@ impl Node {
         }
     }
 
-    pub(super) fn on_board_request(&mut self, request: BoardRequest) {
+    pub(super) fn on_board_request(&mut self, request: BoardRequest, node: &mut Parts<'_>) {
         let Some(boards) = self.boards.get_mut() else { return };
         match request {
-            BoardRequest::Candidates(scope, responder) => responder.send(self.candidates(&scope)),
+            BoardRequest::Candidates(scope, responder) => responder.send(self.candidates(&scope, node)),
             BoardRequest::OwnTags(responder) => responder.send(Ok(boards.tags())),
             BoardRequest::Terms(responder) => responder.send(Ok(boards.availability.terms())),
             BoardRequest::Suspects(service, responder) => {
@@ -74,31 +75,30 @@ impl Node {
     }
 
     /// Handles [`Command::Drain`].
-    pub(super) fn drain_board(&mut self, is_drained: bool, answer: AnswerSender) {
-        let Some(boards) = self.boards.get_mut() else {
-            return reply(&answer, Err(Refusal::NotBuilt(features::EXEC.noun)));
-        };
+    pub(crate) fn drain_board(&mut self, is_drained: bool, client: &Client) -> Result<(), Refusal> {
+        let boards = self.boards.get_mut().ok_or(Refusal::NotBuilt(features::EXEC.noun))?;
         boards.availability.set_drained(is_drained);
-        reply_when_stored(answer, Answer::Done, boards.availability.file());
+        reply_when_stored(client.channel(), Answer::Done, boards.availability.file());
+        Ok(())
     }
 
     /// Returns why a page or an operator must not give a command, or `None` if they may.
-    pub(super) fn exec_refusal(&self, command: &Command) -> Option<Refusal> {
+    pub(super) fn exec_refusal(&self, command: &Command, node: &Parts<'_>) -> Option<Refusal> {
         let holders = ExecHolders {
-            rooms: &|| self.rooms_with_exec(),
-            has_contact_names: self.reloads.config().source.has_exec_names,
+            rooms: &|| self.rooms_with_exec(node),
+            has_contact_names: node.config.source.has_exec_names,
         };
         remote::exec_refusal(command, self.rooms.membership().room_names().first(), &holders)
     }
 
     /// Returns the rooms whose members may run jobs here, and the private rooms that have or had a board. This
     /// node cannot see the permissions of a board, so it assumes that the whole room has `exec` there.
-    fn rooms_with_exec(&self) -> Vec<Room> {
-        let mut rooms = self.contacts.rooms_with_exec(self.reloads.config());
+    fn rooms_with_exec(&self, node: &Parts<'_>) -> Vec<Room> {
+        let mut rooms = node.contacts.rooms_with_exec(node.config);
         rooms.append(&mut self.rooms.membership().private().rooms_with_boards());
         let mut private_rooms = self.rooms.membership().room_names().to_vec();
         private_rooms.retain(|room| self.rooms.membership().is_private(room));
-        for device in self.devices().list(&private_rooms) {
+        for device in self.devices(node).list(&private_rooms) {
             let announced = self.announced_or_stored(&device.peer, device.announced, device.is_online);
             if !device.is_local && matches!(announced, Announced::Profile(profile) if profile.permits_jobs())
             {
@@ -109,12 +109,12 @@ impl Node {
     }
 
     /// Lists the devices in a scope.
-    fn candidates(&mut self, scope: &Scope) -> Result<Candidates, Refusal> {
-        let fleet = self.reloads.config().tunnels.fleet.clone();
+    fn candidates(&mut self, scope: &Scope, node: &mut Parts<'_>) -> Result<Candidates, Refusal> {
+        let fleet = node.config.tunnels.fleet.clone();
         let rooms = self.rooms_in_scope(scope, &fleet)?;
         let mut devices: Vec<Candidate> = Vec::new();
         let mut is_owner = false;
-        for device in self.devices().list(&rooms) {
+        for device in self.devices(node).list(&rooms) {
             let is_usable = !matches!(device.role, DeviceRole::Member(Role::Keeper))
                 && device.waiting_reason.is_none()
                 && (fleet.is_empty()
@@ -149,7 +149,7 @@ impl Node {
                 device.exclusion = Some(Exclusion::Excepted);
             }
         }
-        let is_new = !rooms.is_empty() && !is_owner && self.api.started.elapsed() < INTRODUCTION_TIME;
+        let is_new = !rooms.is_empty() && !is_owner && node.api.started.elapsed() < INTRODUCTION_TIME;
         Ok(Candidates { devices, is_joining: is_new || self.rooms.membership().is_newcomer() })
     }
 

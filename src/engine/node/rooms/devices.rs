@@ -449,7 +449,10 @@ mod tests {
     use super::*;
     use crate::{
         engine::{
-            node::tests::{config, node},
+            node::{
+                Node,
+                tests::{config, node},
+            },
             settings::Config,
         },
         tests::{nick, room},
@@ -480,10 +483,15 @@ mod tests {
         assert!(!is_overdue(&leaf(LeafState::Waiting, 100), limit + 1));
     }
 
+    fn view(node: &Node) -> DeviceView<'_> {
+        let services = node.rooms.get().expect("built");
+        DeviceView::new(&services.rooms, &node.connections.table, &services.leaves, &node.api.faults)
+    }
+
     #[test]
     fn a_public_room_without_other_members_lists_this_node() {
         let node = node(&Config { rooms: vec![room("den")], ..config() });
-        let devices = node.devices().list(&[room("den")]);
+        let devices = view(&node).list(&[room("den")]);
         assert!(matches!(&devices[..], [own] if own.is_local && own.is_online && own.version.is_some()));
     }
 
@@ -492,7 +500,7 @@ mod tests {
         let node = node(&config());
         let mut faulty = leaf(LeafState::Enrolled, 0);
         faulty.faults = vec![DeviceFault { kind: "clock".into(), text: "x".repeat(FAULT_BYTES / 3) }; 2];
-        let mut devices = vec![node.devices().leaf_status(&room("den"), faulty); 2];
+        let mut devices = vec![view(&node).leaf_status(&room("den"), faulty); 2];
         limit_faults(&mut devices);
         assert_eq!(devices[0].faults.len(), 2);
         assert!(matches!(&devices[1].faults[..], [first] if first.kind == "clock" && first.text.is_empty()));

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::{Node, meeting};
+use super::{RoomServices, devices::DeviceView, mesh};
 use crate::{
     base::model::Room,
     engine::{
@@ -12,22 +12,24 @@ use crate::{
             By, MonitoredDevice, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
             roster::{LeafState, RosterAnswer, RosterChange},
         },
+        node::{Node, meeting},
         settings::Grantee,
     },
     net::{connections::table::ConnectionTable, nat::report::Reachability, scope},
 };
 
 /// Answers a frontend that asks for a snapshot.
-pub(super) fn answer(node: &Node, request: SnapshotRequest) {
+pub(crate) fn answer(node: &Node, request: SnapshotRequest) {
+    let Some(services) = node.rooms.get() else { return };
     let stun = node.traversal.stun.counts();
     // The frontend may have exited.
-    let _ = request.try_send(SnapshotAnswer { snapshot: Box::new(snapshot(node)), stun });
+    let _ = request.try_send(SnapshotAnswer { snapshot: Box::new(snapshot(node, services)), stun });
 }
 
-fn snapshot(node: &Node) -> Snapshot {
-    let mesh = &node.swarm.behaviour().mesh;
+fn snapshot(node: &Node, services: &RoomServices) -> Snapshot {
+    let mesh = mesh(&node.swarm);
     let received =
-        |room: &Room| node.rooms.membership().topic_of(room).map_or((0, 0), |topic| mesh.received(topic));
+        |room: &Room| services.rooms.membership().topic_of(room).map_or((0, 0), |topic| mesh.received(topic));
     let room_snapshot = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
         counts: node.api.metrics.room(&room, received(&room)),
         members: members.len() as u64,
@@ -35,11 +37,11 @@ fn snapshot(node: &Node) -> Snapshot {
         room,
     };
     let (connections, peers) = count_connections(&node.connections.table);
-    let (devices, waiting_leaves) = devices(node);
+    let (devices, waiting_leaves) = devices(node, services);
     let (registrations, refusals) =
         node.relaying.counters(node.swarm.behaviour().relay_refusals()).unwrap_or_default();
     Snapshot {
-        rooms: node.rooms.membership().infos(mesh).into_iter().map(room_snapshot).collect(),
+        rooms: services.rooms.membership().infos(mesh).into_iter().map(room_snapshot).collect(),
         connections,
         peers,
         rtt: node.api.metrics.rtt(),
@@ -57,7 +59,7 @@ fn snapshot(node: &Node) -> Snapshot {
         named: node.connectivity().named_hosts(Instant::now()),
         stun: None,
         lost: node.api.metrics.losses(),
-        history_extents: node.rooms.history_extents(),
+        history_extents: services.rooms.history_extents(),
         mainline: meeting::status(&node.meeting),
         devices,
         waiting_leaves,
@@ -67,20 +69,20 @@ fn snapshot(node: &Node) -> Snapshot {
 }
 
 /// Lists the devices that have metrics, and counts those that wait for approval as leaves.
-fn devices(node: &Node) -> (Vec<MonitoredDevice>, usize) {
+fn devices(node: &Node, services: &RoomServices) -> (Vec<MonitoredDevice>, usize) {
     let mut devices = Vec::new();
     let mut waiting_leaves = 0;
-    let now = (node.rooms.clocks().time().ms() / 1000) as u32;
-    for room in node.rooms.membership().room_names() {
+    let view = DeviceView::new(&services.rooms, &node.connections.table, &services.leaves, &node.api.faults);
+    let now = (services.rooms.clocks().time().ms() / 1000) as u32;
+    for room in services.rooms.membership().room_names() {
         // Anybody who reaches the port can read the names, so members are listed only if `--fleet` names
         // their room.
         let lists_members = node.reloads.config().tunnels.fleet.contains(&Grantee::Room(room.clone()));
-        if !node.leaves.is_hub() && !lists_members {
+        if !services.leaves.is_hub() && !lists_members {
             continue;
         }
         // With `RosterChange::None`, this only reads the roster. The `fleet` in the answer has the leaves.
-        let Ok(RosterAnswer { roster, fleet, .. }) = node.devices().roster_after(room, RosterChange::None)
-        else {
+        let Ok(RosterAnswer { roster, fleet, .. }) = view.roster_after(room, RosterChange::None) else {
             continue;
         };
         for member in &roster.devices {
