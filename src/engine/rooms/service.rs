@@ -37,30 +37,27 @@ mod search;
 mod sending;
 mod shared;
 mod stray_edits;
+mod tasks;
 mod writers;
 
 use std::{
     net::IpAddr,
-    sync::Weak,
     time::{Instant, SystemTime},
 };
 
-use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::sending::{Arrival, Outcome, Progress};
 use self::{
-    bridge::{BridgePage, Outbound},
+    bridge::Outbound,
     clocks::Clocks,
     confirmations::Confirmations,
     intake::{Fetched, Intake},
     large::References,
-    listing::Listing,
-    lookup::Lookup,
     membership::{MemberEvent, Membership},
-    readers::{Page, Readers, ValueRequest},
-    recovery::{PendingResponse, Recovery},
+    readers::Readers,
+    recovery::Recovery,
     room_log::{LogEvent, Restored, RoomLog},
     sending::Sending,
     shared::Shared,
@@ -72,7 +69,6 @@ use super::{
     history::{
         Exchanges,
         exchange::Ended,
-        ledger::Checkpoint,
         limits::HISTORY_PER_TURN,
         link::{DataRequest, Need},
         service::ExchangeResult,
@@ -87,10 +83,10 @@ use crate::{
         features::{self, Optional},
         logs,
         metrics::Metrics,
-        model::{Nick, Room, dating::Steady},
+        model::{Nick, Room},
     },
     engine::{
-        api::{Answer, Departure, EventBus, Refusal, Stats, log_page::LogRequest, reply, search::Search},
+        api::{Departure, EventBus, Stats},
         room_members::RoomEvent,
     },
     net::{
@@ -281,46 +277,10 @@ impl Rooms {
         }
     }
 
-    /// Passes each answer of the log to the part that has made the query.
+    /// Passes on the answers to queries of the log, and continues the [`tasks`] that wait for them.
     fn route_answers(&mut self) {
-        while let Some((ref room, requester, found)) = self.shared.log.next_answer() {
-            match requester {
-                Requester::Exchange(errand, checkpoint) => {
-                    recovery::supply(*errand, Some(found), checkpoint, &mut self.shared)
-                }
-                Requester::Reader(page) => self.readers.on_page(page, found, &self.shared),
-                Requester::Broker(request) if features::MQTT.is_built => {
-                    readers::answer_log_request(&request, &found, &self.shared)
-                }
-                Requester::Input(answer) if features::CONTROL.is_built => {
-                    let has_first_message = !found.entries.is_empty();
-                    self.shared.log.answer_input_check(has_first_message, &answer)
-                }
-                // A build without a history on disk has no use for the arms below, and the compiler drops
-                // them.
-                _ if !features::HISTORY.is_built => {}
-                Requester::Listing(listing, answer) => {
-                    listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
-                }
-                Requester::ExchangeValues(response) => response.send(&found, &self.shared),
-                Requester::ReaderValues(reader) => self.readers.on_values(room, reader, found, &self.shared),
-                Requester::BrokerValues(request) => request.answer(room, &found.entries, &mut self.shared),
-                Requester::BridgeValues => self.outbound.with(|outbound| outbound.on_values(found)),
-                Requester::Search(mut search, answer) => {
-                    search.next = search::scan_page(room, &mut search, &found, &self.shared);
-                    reply(&answer, Ok(Answer::Search(search)));
-                }
-                Requester::Backlog { is_chat, end } => {
-                    self.readers.on_stored_backlog(room, found, is_chat, end, &mut self.shared)
-                }
-                Requester::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
-                Requester::Bridge(page) => self.outbound.with(|outbound| outbound.on_page(*page, found)),
-                Requester::Prefixes(offset) => self
-                    .outbound
-                    .with(|outbound| _ = outbound.prefixes.on_page(room, offset, &found, &mut self.shared)),
-                Requester::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
-                Requester::Ledger | Requester::Input(_) | Requester::Broker(_) => {}
-            }
+        while let Some(step) = self.shared.log.next_step() {
+            step(self);
         }
     }
 
@@ -551,6 +511,11 @@ impl Rooms {
         for entry in &restored.large {
             self.references.note_stored(room, entry, &self.shared);
         }
+        if features::HISTORY.is_built
+            && let Some(end) = restored.backlog_end
+        {
+            readers::load_backlog(room, end, &mut self.shared);
+        }
         if let Some(offset) = restored.replay_from {
             self.shared.membership.event_bus().rewind(room, offset);
         }
@@ -579,49 +544,5 @@ impl Rooms {
     /// Closes the history on disk, so that another node can open it. Call it after the last [`Self::save`].
     pub(crate) fn close(&mut self) {
         self.shared.log.close();
-    }
-}
-
-/// The part that gets the answer to a query of the log, with what it needs to continue.
-pub(crate) enum Requester {
-    /// An exchange, with the ledger's checkpoint at the time of the query.
-    Exchange(Box<DataRequest>, Checkpoint),
-    /// An exchange that compares [shed](super::history::Entry::shed_bytes) retained values.
-    ExchangeValues(Box<PendingResponse>),
-    /// A reader that needs shed values, identified by the token of its feed.
-    ReaderValues(Weak<()>),
-    /// The MQTT server, which needs shed values.
-    BrokerValues(Box<ValueRequest>),
-    /// The link between a hub and a leaf, which needs shed values.
-    BridgeValues,
-    /// A reader that is behind.
-    Reader(Page),
-    /// The MQTT server, for a session that is behind.
-    Broker(Box<LogRequest>),
-    /// The link between a hub and a leaf.
-    Bridge(Box<BridgePage>),
-    /// A hub's search for the subject prefixes under which members publish. The number is the offset in the
-    /// log that the search has reached.
-    Prefixes(u64),
-    /// A client's search for words.
-    Search(Box<Search>, Sender<Result<Answer, Refusal>>),
-    /// The search for the message that a user wants to reply to, edit or delete.
-    Lookup(Box<Lookup>),
-    /// The search for edits that a deletion has missed.
-    StrayEdits,
-    /// A client that wants to know whether its first queued message is still stored.
-    Input(Sender<Result<Answer, Refusal>>),
-    /// A client that wants a page of the history.
-    Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
-    /// The backlog, which shows the latest messages before the offset `end` to a person.
-    Backlog { is_chat: bool, end: u64 },
-    /// Nobody waits for the answer. The query only loads into the ledger the records of runs.
-    Ledger,
-}
-
-impl Requester {
-    /// Returns the earliest time of arrival of the messages that are wanted.
-    fn since(&self) -> Steady {
-        if let Requester::Reader(page) = self { page.since } else { Steady::MIN }
     }
 }

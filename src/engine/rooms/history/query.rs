@@ -11,6 +11,9 @@ use super::{
 };
 use crate::base::model::{MessageId, Timestamp, dating::Steady};
 
+/// The `before` of the [`Query::Page`] that has the latest entries.
+pub(crate) const AFTER_ALL: (u64, Timestamp, MessageId) = (u64::MAX, Timestamp::END, [u8::MAX; _]);
+
 /// A request to read from a room's history.
 ///
 /// A page has at least one item if any matches. It ends after [`QUERY_ENTRIES`](super::limits::QUERY_ENTRIES)
@@ -86,4 +89,13 @@ pub(crate) struct Found {
     pub(crate) continues_at: Option<Timestamp>,
     /// Whether entries of a window were left out because they do not fit its terms.
     pub(crate) has_omissions: bool,
+    /// Whether the disk could not be read, so that the result has only what is in memory.
+    pub(crate) is_disk_unreadable: bool,
+}
+
+impl Found {
+    /// Returns the last entry, if more entries follow it.
+    pub(crate) fn continues_after(&self) -> Option<&Entry> {
+        self.continues_at.and(self.entries.last())
+    }
 }

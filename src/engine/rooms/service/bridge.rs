@@ -15,8 +15,8 @@ use std::{collections::VecDeque, ops::Range};
 
 use async_channel::Receiver;
 
+pub(super) use self::outbound::Outbound;
 pub(crate) use self::outbound::Read;
-pub(super) use self::outbound::{BridgePage, Outbound};
 pub(crate) use super::bridged_message::BridgedMessage;
 use super::{
     sending::{Arrival, Outcome, Progress, Sending},
@@ -353,9 +353,9 @@ impl Bridge<'_> {
         self.outbound.request_page(room, offset, self.shared)
     }
 
-    /// Whether the node will be woken by a page from the disk.
+    /// Whether a page is on its way. Its arrival wakes the node.
     pub(crate) fn awaits_page(&self) -> bool {
-        self.outbound.awaits_page() && !self.shared.log.has_answer()
+        self.outbound.awaits_page()
     }
 
     /// Records that the far end has stored its messages up to an offset.

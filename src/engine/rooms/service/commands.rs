@@ -11,7 +11,7 @@ use super::{
     large::{Claim, Reference, Referrer},
     listing,
     membership::{Membership, RosterEditor},
-    readers::{FollowRequest, ValueRequest},
+    readers::{self, FollowRequest},
     room_log::RoomLog,
     search,
 };
@@ -243,9 +243,10 @@ impl Rooms {
     /// subjects of all retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>, responder: Responder<Retained>) {
         match self.membership().resolve_room(Some(room)) {
-            Ok(room) => ValueRequest::List(walk, responder).answer(&room, &[], &mut self.shared),
+            Ok(room) => readers::list_retained(room, walk, responder, &mut self.shared),
             Err(refusal) => responder.send(Err(refusal)),
         }
+        self.route_answers();
     }
 
     /// Answers with the latest messages of a room from before a time, the oldest first.
@@ -259,7 +260,8 @@ impl Rooms {
     ) {
         match self.shared.resolve_readable_room(room.clone(), wanted.0) {
             Ok(room) if self.log().has_disk() => {
-                listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
+                listing::list_stored(room, before, limit, wanted, answer, &mut self.shared);
+                self.route_answers();
             }
             _ => reply(&answer, self.list_in_memory(room, before, limit, wanted)),
         }
@@ -287,7 +289,8 @@ impl Rooms {
 
     /// Answers with the payloads of the retained values of some subjects, which are given as hashes.
     pub(crate) fn payloads(&mut self, room: &Room, subjects: Vec<u64>, responder: Responder<Vec<Vec<u8>>>) {
-        ValueRequest::Payloads(subjects, responder).answer(room, &[], &mut self.shared);
+        readers::payloads(room.clone(), subjects, responder, &mut self.shared);
+        self.route_answers();
     }
 
     /// Visits the authors of the latest messages, with the nicknames that they had then.

@@ -1,14 +1,13 @@
 //! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
 //! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
 
-use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
-    Requester,
     presentation::{fill_quotes_from_page, messages_of},
-    readers::unreadable_values,
+    readers::with_envelopes,
     shared::Shared,
+    tasks::{self, Task},
 };
 use crate::{
     base::{
@@ -16,9 +15,9 @@ use crate::{
         model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady},
     },
     engine::{
-        api::{Answer, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
+        api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN},
         rooms::history::{
-            Entry, limits,
+            History, limits,
             query::{Found, Query},
         },
     },
@@ -29,7 +28,7 @@ use crate::{
 const ANSWER_BUDGET_DIVISOR: usize = 4;
 
 /// A page that is being collected.
-pub(crate) struct Listing {
+struct Listing {
     /// Which kind of messages the client wants.
     wanted: Earlier,
     /// Whether the client wants attachments, too.
@@ -47,74 +46,43 @@ pub(crate) struct Listing {
     counted_messages: usize,
     /// The time at which the page ends so far.
     oldest_ms: u64,
+    /// Whether the page is full, or the history has no earlier entry.
+    is_complete: bool,
 }
 
 /// Answers with the latest messages on the disk from before a time, the oldest first.
 pub(super) fn list_stored(
-    room: &Room,
+    room: Room,
     before: Option<u64>,
     limit: usize,
     wanted: (&Earlier, Paging),
-    answer: Sender<Result<Answer, Refusal>>,
+    answer: AnswerSender,
     shared: &mut Shared,
 ) {
-    shared.want_history(room);
-    let listing = Box::new(new_listing(before, limit, wanted, shared));
-    if matches!(listing.wanted, Earlier::Retained(_)) {
-        return list_retained(room, listing, &[], answer, shared);
-    }
-    shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
+    shared.want_history(&room);
+    let listing = new_listing(before, limit, wanted, shared);
+    let max_retained_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
+    tasks::answer(room, answer, |task| list(task, listing, max_retained_bytes), shared);
 }
 
-/// Handles the disk's answer to the query of a listing, and asks for more if the page is not full.
-pub(super) fn on_listing_page(
-    room: &Room,
-    mut listing: Box<Listing>,
-    found: &Found,
-    answer: Sender<Result<Answer, Refusal>>,
-    shared: &mut Shared,
-) {
-    if matches!(listing.wanted, Earlier::Retained(_)) {
-        return list_retained(room, listing, &found.entries, answer, shared);
-    }
-    match add_entries(room, &mut listing, found, shared) {
-        Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
-        None if answer.is_closed() => {}
-        None => shared.log.query(room, listing.query(), Requester::Listing(listing, answer)),
-    }
-}
-
-/// Continues a listing of retained values, and answers when it is complete. `loaded` has the shed values that
-/// the disk has last returned for it.
-fn list_retained(
-    room: &Room,
-    mut listing: Box<Listing>,
-    loaded: &[Entry],
-    answer: Sender<Result<Answer, Refusal>>,
-    shared: &mut Shared,
-) {
-    let max_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
-    while !answer.is_closed() {
-        let mut found = shared.log.history().retained_page(room, listing.before);
-        let entries = found.entries.iter().map(|entry| entry.with_envelope(loaded)).collect();
-        let Some(entries) = entries else {
-            if let Some(query) = Query::for_shed(&mut found.entries.iter(), usize::MAX) {
-                shared.log.query(room, query, Requester::Listing(listing, answer));
+/// Reads the history backwards until the listing is complete.
+async fn list(task: Task, mut listing: Listing, max_retained_bytes: usize) -> Result<Answer, Refusal> {
+    while !listing.is_complete {
+        let found = if matches!(listing.wanted, Earlier::Retained(_)) {
+            let bytes: usize = listing.messages.iter().map(|message| message.content.size()).sum();
+            if bytes > max_retained_bytes {
+                let why = "these retained messages are too large for one answer; ask for fewer, or use 'warren sub --last'";
+                return Err(Refusal::File(why.into()));
             }
-            return;
+            let before = listing.before;
+            with_envelopes(&task, move |room: &Room, history: &History| history.retained_page(room, before))
+                .await?
+        } else {
+            task.query(listing.query()).await
         };
-        found.entries = entries;
-        if found.entries.iter().any(Entry::is_shed) {
-            return reply(&answer, Err(unreadable_values()));
-        }
-        if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
-            return reply(&answer, Ok(Answer::History(room.clone(), messages)));
-        }
-        if listing.messages.iter().map(|message| message.content.size()).sum::<usize>() > max_bytes {
-            let why = "these retained messages are too large for one answer; ask for fewer, or use 'warren sub --last'";
-            return reply(&answer, Err(Refusal::File(why.into())));
-        }
+        listing = task.with(move |room, rooms| listing.with_entries(room, &found, &rooms.shared)).await;
     }
+    Ok(Answer::History(task.room, listing.finish()))
 }
 
 /// Visits the authors of the latest messages, with the nicknames that they had then.
@@ -139,46 +107,14 @@ pub(super) fn latest_in_memory(
 ) -> Vec<Message> {
     let history = shared.log.history();
     let mut listing = new_listing(before, limit, wanted, shared);
-    loop {
+    while !listing.is_complete {
         let found = match wanted.0 {
             Earlier::Retained(_) => history.retained_page(room, listing.before),
             _ => history.answer(room, &listing.query(), Steady::MIN),
         };
-        if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
-            return messages;
-        }
+        listing = listing.with_entries(room, &found, shared);
     }
-}
-
-/// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
-fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
-    let mut is_full = false;
-    'entries: for entry in &found.entries {
-        listing.before = entry.page_key();
-        let messages = messages_of(room, entry, &listing.wanted, listing.has_attachments, shared);
-        // Retained values are listed even if their entry has expired.
-        if !matches!(listing.wanted, Earlier::Retained(_))
-            && shared.log.is_expired(room, entry, &shared.clocks)
-        {
-            continue;
-        }
-        for message in messages.into_iter().rev() {
-            if !listing.try_add(message) {
-                is_full = true;
-                break 'entries;
-            }
-        }
-    }
-    if !is_full && found.continues_at.is_some() {
-        return None;
-    }
-    // Drop the uncounted messages that are older than the end of the page. The next page has them.
-    listing.messages.retain(|message| message.time_ms >= listing.oldest_ms);
-    listing.messages.reverse();
-    if features::HAS_EDITING {
-        fill_quotes_from_page(&mut listing.messages);
-    }
-    Some(std::mem::take(&mut listing.messages))
+    listing.finish()
 }
 
 /// Creates an empty listing of the messages before a time.
@@ -200,10 +136,45 @@ fn new_listing(
         messages: Vec::new(),
         counted_messages: 0,
         oldest_ms: u64::MAX,
+        is_complete: false,
     }
 }
 
 impl Listing {
+    /// Adds the answer to the listing's query.
+    fn with_entries(mut self, room: &Room, found: &Found, shared: &Shared) -> Self {
+        self.is_complete = found.continues_at.is_none();
+        for entry in &found.entries {
+            self.before = entry.page_key();
+            // Retained values are listed even if their entry has expired.
+            if !matches!(self.wanted, Earlier::Retained(_))
+                && shared.log.is_expired(room, entry, &shared.clocks)
+            {
+                continue;
+            }
+            for message in
+                messages_of(room, entry, &self.wanted, self.has_attachments, shared).into_iter().rev()
+            {
+                if !self.try_add(message) {
+                    self.is_complete = true;
+                    return self;
+                }
+            }
+        }
+        self
+    }
+
+    /// Returns the messages of a complete listing, the oldest first.
+    fn finish(mut self) -> Vec<Message> {
+        // Drop the uncounted messages that are older than the end of the page. The next page has them.
+        self.messages.retain(|message| message.time_ms >= self.oldest_ms);
+        self.messages.reverse();
+        if features::HAS_EDITING {
+            fill_quotes_from_page(&mut self.messages);
+        }
+        self.messages
+    }
+
     /// Adds the next older message, or returns `false` if the page is full. A page is full when it has
     /// `limit` counted messages and the rest of their oldest millisecond, or `max_messages` messages in all.
     fn try_add(&mut self, message: Message) -> bool {

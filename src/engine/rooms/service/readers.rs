@@ -12,12 +12,8 @@ mod retained;
 
 use std::time::Instant;
 
-use self::{backlog::Backlog, retained::ShedValues};
-pub(super) use self::{
-    log_pages::answer_log_request,
-    pages::Page,
-    retained::{ValueRequest, unreadable_values},
-};
+pub(super) use self::retained::{list_retained, payloads, with_envelopes};
+use self::{backlog::Backlog, pages::Page, retained::ShedValues};
 use super::{Context, presentation::present, privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
@@ -41,7 +37,11 @@ use crate::{
             walk::Walk,
         },
         rooms::{
-            history::{Entry, limits::HISTORY_FIRST, query::Found},
+            history::{
+                Entry,
+                limits::HISTORY_FIRST,
+                query::{AFTER_ALL, Query},
+            },
             limits,
         },
     },
@@ -233,26 +233,6 @@ impl Readers {
         self.paused_until.values().copied().chain(future_deadlines).min()
     }
 
-    /// Handles the latest messages that the disk has of a room that was just joined. The messages before the
-    /// offset `end` go into the backlog.
-    pub(super) fn on_stored_backlog(
-        &mut self,
-        room: &Room,
-        found: Found,
-        is_chat: bool,
-        end: u64,
-        shared: &mut Shared,
-    ) {
-        let is_match = |entry: &Entry| {
-            entry.is_chat() == is_chat && entry.offset.is_some_and(|(offset, _)| offset < end)
-        };
-        for entry in found.entries.into_iter().rev().filter(is_match) {
-            self.add_to_backlog(room, &entry, shared);
-            // The names of the latest authors are looked up in memory.
-            shared.log.cache(room, entry);
-        }
-    }
-
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
         let Some(mut batch) =
@@ -316,6 +296,24 @@ fn report_gap(
         count,
         is_of_leaf: false,
     });
+}
+
+/// Reads the latest chat and the latest other messages that the disk has of a room that was just joined.
+/// Those before the offset `end` go into the backlog.
+pub(super) fn load_backlog(room: &Room, end: u64, shared: &mut Shared) {
+    for is_chat in [true, false] {
+        let query = Query::Page { before: AFTER_ALL, only_chat: is_chat };
+        shared.log.query(room, query, move |room, found, rooms| {
+            let is_match = |entry: &Entry| {
+                entry.is_chat() == is_chat && entry.offset.is_some_and(|(offset, _)| offset < end)
+            };
+            for entry in found.entries.into_iter().rev().filter(is_match) {
+                rooms.readers.add_to_backlog(room, &entry, &rooms.shared);
+                // The names of the latest authors are looked up in memory.
+                rooms.shared.log.cache(room, entry);
+            }
+        });
+    }
 }
 
 /// Gives new start points to the readers that are still connected from before this node left a room.

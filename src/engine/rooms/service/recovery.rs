@@ -13,7 +13,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
-pub(super) use self::supply::{PendingResponse, run_errand, supply};
+pub(super) use self::supply::run_errand;
 use super::{Context, intake::Fetched, shared::Shared};
 use crate::{
     base::{

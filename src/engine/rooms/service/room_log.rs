@@ -22,7 +22,7 @@ use libp2p::PeerId;
 use self::{left::LeftRooms, store::Store};
 pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use super::{
-    Context, Requester,
+    Context, Rooms,
     clocks::Clocks,
     membership::Membership,
     privacy::{Privacy, decode_stored},
@@ -76,8 +76,8 @@ pub(crate) struct RoomLog {
     left: LeftRooms,
     /// Events for the other parts of [`Rooms`](super::Rooms), which it passes on after each step.
     events: VecDeque<LogEvent>,
-    /// Answers to queries, which `Rooms` also passes on after each step.
-    answers: VecDeque<(Room, Requester, Found)>,
+    /// The answered queries and the tasks that can continue. `Rooms` runs them after the events.
+    steps: VecDeque<Step>,
     /// The history's part of the memory budget.
     share: Share,
     /// Whether the memory of the process is full, so that missed messages are fetched in small parts.
@@ -86,6 +86,12 @@ pub(crate) struct RoomLog {
     next_eviction_report: Instant,
     faults: FaultList,
 }
+
+/// Work that needs other parts of the rooms, and so waits until [`Rooms`] runs it.
+pub(super) type Step = Box<dyn FnOnce(&mut Rooms) + Send>;
+
+/// The function that gets the answer to a query.
+type OnFound = Box<dyn FnOnce(&Room, Found, &mut Rooms) + Send>;
 
 /// A change of the log that concerns another part.
 pub(super) enum LogEvent {
@@ -129,7 +135,7 @@ impl RoomLog {
             rooms: FlatMap::default(),
             left: LeftRooms::default(),
             events: VecDeque::new(),
-            answers: VecDeque::new(),
+            steps: VecDeque::new(),
             share: Share::default(),
             is_low_on_memory: false,
             next_eviction_report: now,
@@ -535,8 +541,11 @@ impl RoomLog {
         };
     }
 
-    /// Returns when an ordering stage, the disk or the report of evictions needs a poll.
+    /// Returns when a step, an ordering stage, the disk or the report of evictions needs a poll.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        if !self.steps.is_empty() {
+            return Some(now);
+        }
         let orders = self.rooms.values().filter_map(|state| state.order.next_timeout());
         let disk = self.store().and_then(|store| store.next_timeout(now));
         orders.chain(disk).chain((self.history.evicted > 0).then_some(self.next_eviction_report)).min()

@@ -3,7 +3,7 @@
 
 use async_channel::Sender;
 
-use super::{Requester, presentation::messages_of, shared::Shared};
+use super::{presentation::messages_of, shared::Shared};
 use crate::{
     base::model::{Room, cursor::author_of, words::Words},
     engine::{
@@ -22,8 +22,7 @@ use crate::{
     },
 };
 
-/// Queries the next page of the history. The page arrives later at `Rooms`, which passes it to `scan_page`
-/// and then answers the client.
+/// Scans the next page of the history, and answers with the updated search.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
     let room = match shared.resolve_readable_room(search.room.take(), &Earlier::Conversation) {
         // This node cannot read a private room that it only stores for others, or whose key it lacks.
@@ -38,17 +37,20 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     };
     search.room = Some(room.clone());
     let before = search.next.unwrap_or(Bookmark::before(0)).before;
-    shared.log.query(&room, Query::Page { before, only_chat: true }, Requester::Search(search, answer));
+    shared.log.query(&room, Query::Page { before, only_chat: true }, move |room, found, rooms| {
+        // The user would mistake the hits in memory for those of the whole history.
+        if found.is_disk_unreadable {
+            let why = "the history on disk cannot be read; 'warren status' says what to do";
+            return reply(&answer, Err(Refusal::File(why.into())));
+        }
+        search.next = scan_page(room, &mut search, &found, &rooms.shared);
+        reply(&answer, Ok(Answer::Search(search)));
+    });
 }
 
 /// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the
 /// history.
-pub(super) fn scan_page(
-    room: &Room,
-    search: &mut Search,
-    found: &Found,
-    shared: &Shared,
-) -> Option<Bookmark> {
+fn scan_page(room: &Room, search: &mut Search, found: &Found, shared: &Shared) -> Option<Bookmark> {
     let mut next = search.next?;
     let muted: Vec<_> = shared.membership.moderation().muted().map(author_of).collect();
     for entry in &found.entries {

@@ -7,17 +7,20 @@
 //! message or has fetched a correction of its own, and repeats the deletion for the stray edits that it
 //! finds.
 
+use std::mem;
+
 use super::{
-    Context, Requester,
+    Context,
     recovery::Recovery,
     sending::{NO_CLIENT, Sending},
     shared::Shared,
+    tasks::{self, Suspended, Task},
 };
 use crate::{
     base::{
         features,
         model::{
-            Content, MessageId, Room, Timestamp,
+            Content, Room,
             cursor::author_of,
             links::{DELETED, DELETION_TEXT, MessageRef, edited_text},
         },
@@ -29,7 +32,7 @@ use crate::{
                 Body, Envelope,
                 links::{Change, Draft, correction_item},
             },
-            history::query::{Found, Query},
+            history::query::{AFTER_ALL, Found, Query},
             limits,
             private::Source,
         },
@@ -45,24 +48,62 @@ const SEARCHED_EDITS: usize = 4096;
 pub(super) struct StrayEdits {
     /// The rooms to search, each with the shown time of the earliest message in question.
     rooms_to_search: Vec<(Room, u64)>,
-    /// The search that is running.
-    search: Option<Box<Search>>,
-    /// Whether the history has yet to answer the search's query.
-    awaits_page: bool,
+    search: Search,
     /// The deletions for the latest page, which wait for the publisher.
     deletions: Vec<Change>,
 }
 
-/// A pass through a room's chat, from the latest message back to a shown time.
-struct Search {
-    room: Room,
-    /// The shown time at which the search ends.
-    since_ms: u64,
-    /// The shown time, timestamp and ID of the history's entry before which the search continues.
-    before: (u64, Timestamp, MessageId),
-    /// The edits whose original messages the search has not reached yet. Each has the message that it edits,
-    /// and its own encoding for that message's list of corrections ([`correction_item`]).
-    edits: Vec<(MessageRef, Vec<u8>)>,
+/// The state of the task that runs [`search`].
+#[derive(Default)]
+enum Search {
+    #[default]
+    Idle,
+    /// The task waits for a page of the history.
+    Reading,
+    /// The task is between two pages, and waits until the deletions are sent.
+    Paused(Suspended<()>),
+}
+
+/// The edits whose original messages a search has not reached yet. Each has the message that it edits, and
+/// its own encoding for that message's list of corrections ([`correction_item`]).
+type Edits = Vec<(MessageRef, Vec<u8>)>;
+
+/// Searches a room's chat from the latest message back to the shown time `since_ms`.
+async fn search(task: Task, since_ms: u64) {
+    let mut edits = Edits::new();
+    let mut before = AFTER_ALL;
+    loop {
+        let page = task.query(Query::Page { before, only_chat: true }).await;
+        let last = page.continues_after().filter(|last| last.shown_ms() >= since_ms);
+        let next = last.map(|last| last.page_key());
+        edits = task
+            .with(move |room, rooms| {
+                for envelope in own_envelopes(room, &page, &rooms.shared) {
+                    rooms.stray_edits.on_message(&envelope, since_ms, &mut edits);
+                }
+                edits
+            })
+            .await;
+        let Some(next) = next else { break };
+        before = next;
+        task.suspend(|task, _, rooms| rooms.stray_edits.search = Search::Paused(task)).await;
+    }
+    task.with(|_, rooms| rooms.stray_edits.search = Search::Idle).await;
+}
+
+/// Decodes this node's messages in a page.
+fn own_envelopes(room: &Room, page: &Found, shared: &Shared) -> Vec<Envelope> {
+    let local = shared.membership.local();
+    let own = author_of(&local);
+    let mut envelopes = Vec::new();
+    for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {
+        if let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory)
+            && message.author() == local
+        {
+            envelopes.push(Envelope { room: room.clone(), ..message.trust() });
+        }
+    }
+    envelopes
 }
 
 impl StrayEdits {
@@ -75,62 +116,37 @@ impl StrayEdits {
     }
 
     fn has_work(&self) -> bool {
-        !self.awaits_page
-            && (self.search.is_some() || !self.rooms_to_search.is_empty() || !self.deletions.is_empty())
-    }
-
-    /// Returns the query for the next page, and begins the next search if none is running.
-    fn next_query(&mut self) -> Option<(Room, Query)> {
-        if self.search.is_none() {
-            let (room, since_ms) = self.rooms_to_search.pop()?;
-            let before = (u64::MAX, Timestamp::END, [0; _]);
-            self.search = Some(Box::new(Search { room, since_ms, before, edits: Vec::new() }));
+        match self.search {
+            Search::Idle => !self.rooms_to_search.is_empty() || !self.deletions.is_empty(),
+            Search::Reading => false,
+            Search::Paused(_) => true,
         }
-        self.awaits_page = true;
-        self.search
-            .as_ref()
-            .map(|search| (search.room.clone(), Query::Page { before: search.before, only_chat: true }))
     }
 
     /// Examines a message of this node. The search runs backwards, so it meets edits before their message,
     /// and collects them. At a message that is deleted, it queues a repeated deletion that lists the
     /// message's edits.
-    fn on_message(&mut self, envelope: &Envelope) -> Option<()> {
-        let search = self.search.as_mut()?;
+    fn on_message(&mut self, envelope: &Envelope, since_ms: u64, edits: &mut Edits) -> Option<()> {
         let header = &envelope.header;
         let links = header.decode_links()?;
         if let (Some(message), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
-            if is_edit && message.time_ms >= search.since_ms && search.edits.len() < SEARCHED_EDITS {
-                search.edits.push((message, correction_item(envelope.time, header)));
+            if is_edit && message.time_ms >= since_ms && edits.len() < SEARCHED_EDITS {
+                edits.push((message, correction_item(envelope.time, header)));
             }
             return Some(());
         }
         let message = MessageRef { id: links.original?, time_ms: envelope.time.shown_ms(header.lead) };
-        let edits = Vec::from_iter(
-            search
-                .edits
-                .extract_if(.., |(edited_message, _)| edited_message.id == message.id)
-                .map(|(_, item)| item),
+        let message_edits = Vec::from_iter(
+            edits.extract_if(.., |(edited_message, _)| edited_message.id == message.id).map(|(_, item)| item),
         );
         if links.revision == DELETED {
             // One deletion lists at most `limits::EDITS` edits.
-            for items in edits.chunks(limits::EDITS.into()) {
+            for items in message_edits.chunks(limits::EDITS.into()) {
                 self.deletions.push(Change::repeated_deletion(message, envelope, &items.concat()));
             }
         }
         Some(())
-    }
-
-    /// Moves the search past a page, or finishes the search.
-    fn on_page_end(&mut self, page: &Found) {
-        self.awaits_page = false;
-        match (&mut self.search, page.continues_at.and(page.entries.last())) {
-            (Some(search), Some(last)) if last.shown_ms() >= search.since_ms => {
-                search.before = last.page_key()
-            }
-            _ => self.search = None,
-        }
     }
 
     /// Whether [`Self::poll`] has something to do. It waits while messages fetched from peers have not been
@@ -139,7 +155,7 @@ impl StrayEdits {
         features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_unvalidated()
     }
 
-    /// Sends one deletion, or asks for one page.
+    /// Sends one deletion, or lets the search read one page.
     pub(super) fn poll(
         &mut self,
         sending: &mut Sending,
@@ -147,7 +163,7 @@ impl StrayEdits {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        let is_finished = !self.awaits_page && !self.has_work();
+        let is_finished = matches!(self.search, Search::Idle) && !self.has_work();
         if is_finished && !sending.is_blocked(shared) {
             // The log stores the request for a search, so that it outlasts a crash. Clear that request.
             shared.log.on_stray_edits_searched();
@@ -161,21 +177,11 @@ impl StrayEdits {
             let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
             let draft = Some(Draft::Correction(Box::new(change)));
             sending.send_with_draft(Some(room), (messages, draft), mode, (NO_CLIENT, None), shared, cx);
-        } else if let Some((room, query)) = self.next_query() {
-            shared.log.query(&room, query, Requester::StrayEdits);
+        } else if let Search::Paused(task) = mem::replace(&mut self.search, Search::Reading) {
+            task.resume((), shared);
+        } else if let Some((room, since_ms)) = self.rooms_to_search.pop() {
+            // With no deletion and no paused search, only a room to search can have made the poll due.
+            tasks::spawn(room, |task| search(task, since_ms), shared);
         }
-    }
-
-    /// Examines this node's messages in the page that the history has returned.
-    pub(super) fn on_page(&mut self, room: &Room, page: &Found, shared: &Shared) {
-        let own = author_of(&shared.membership.local());
-        for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {
-            if let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory)
-                && message.author() == shared.membership.local()
-            {
-                self.on_message(&Envelope { room: room.clone(), ..message.trust() });
-            }
-        }
-        self.on_page_end(page);
     }
 }

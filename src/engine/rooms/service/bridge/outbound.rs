@@ -29,9 +29,9 @@ use crate::{
                 link_progress::{LinkProgress, scope_hash},
             },
             limits::{QUERY_BYTES, QUERY_ENTRIES},
-            query::{Found, Query},
+            query::Query,
         },
-        service::{Requester, privacy::decode_batch, shared::Shared},
+        service::{privacy::decode_batch, shared::Shared},
     },
 };
 
@@ -53,7 +53,7 @@ pub(crate) struct Outbound {
 }
 
 /// All entries that a log has at some offsets.
-pub(crate) struct BridgePage {
+struct BridgePage {
     /// The ID of the log whose offsets these are. It is kept in the room's ledger, with the log's length and
     /// this node's positions towards each far end.
     log_id: u64,
@@ -376,39 +376,28 @@ impl Outbound {
             return false;
         }
         if let Some((room, query)) = self.wanted_values.take() {
-            shared.log.query(&room, query, Requester::BridgeValues);
-            self.awaits_page = true;
-            return true;
+            shared.log.query(&room, query, |_, found, rooms| {
+                let Some(outbound) = rooms.outbound.get_mut() else { return };
+                outbound.loaded = found.entries;
+                outbound.awaits_page = false;
+            });
+        } else {
+            let Some(state) = shared.log.logged(room) else { return false };
+            let log_id = state.order.ledger.id;
+            let log_length = state.order.ledger.counts.length;
+            shared.log.query(room, Query::FromOffset(offset), move |_, found, rooms| {
+                let Some(outbound) = rooms.outbound.get_mut() else { return };
+                let end = found.continues_after().map_or(log_length, |last| last.offsets().end);
+                outbound.page = Some(BridgePage { log_id, offsets: offset..end, entries: found.entries });
+                outbound.awaits_page = false;
+            });
         }
-        let Some(state) = shared.log.logged(room) else { return false };
-        let ledger = &state.order.ledger;
-        let page =
-            BridgePage { log_id: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
-        shared.log.query(room, Query::FromOffset(offset), Requester::Bridge(Box::new(page)));
         self.awaits_page = true;
         true
     }
 
     pub(super) fn awaits_page(&self) -> bool {
         self.awaits_page
-    }
-
-    /// Handles the log's answer to [`Self::request_page`], if that has asked for shed values.
-    pub(crate) fn on_values(&mut self, found: Found) {
-        self.loaded = found.entries;
-        self.awaits_page = false;
-    }
-
-    /// Handles the log's answer to [`Self::request_page`].
-    pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
-        // If the log has more entries than the answer, the page covers only the offsets up to its last entry.
-        if found.continues_at.is_some()
-            && let Some(last) = found.entries.last()
-        {
-            page.offsets.end = last.offsets().end;
-        }
-        self.page = Some(BridgePage { entries: found.entries, ..page });
-        self.awaits_page = false;
     }
 }
 

@@ -21,15 +21,19 @@ use crate::{
             query::{Found, Query},
         },
         limits,
-        service::{Requester, privacy::decode_batch, shared::Shared},
+        service::{
+            privacy::decode_batch,
+            shared::Shared,
+            tasks::{self, Task},
+        },
     },
 };
 
 /// The running searches for the subject prefixes that members use.
 #[derive(Default)]
 pub(crate) struct PrefixTracker {
-    /// The rooms whose search waits for a page from the disk.
-    awaiting_page: FlatSet<Room>,
+    /// The rooms whose search is running.
+    searching: FlatSet<Room>,
     /// The latest prefix, which is cached since most messages have the prefix of the message before them.
     cached_prefix: String,
     /// The key of `cached_prefix`.
@@ -50,9 +54,8 @@ impl PrefixTracker {
                 prefixes.add(key);
             }
         }
-        let offset = used_prefixes(room, shared)?.next_to_search()?;
-        if is_history_readable(shared) && self.awaiting_page.insert(room.clone()) {
-            shared.log.query(room, Query::FromOffset(offset), Requester::Prefixes(offset));
+        if next_to_search(room, shared).is_some() && self.searching.insert(room.clone()) {
+            tasks::spawn(room.clone(), search, shared);
         }
         Some(())
     }
@@ -83,27 +86,16 @@ impl PrefixTracker {
         Some(())
     }
 
-    /// Handles the page of the log that begins at `offset`, and asks for the next page.
-    pub(crate) fn on_page(
-        &mut self,
-        room: &Room,
-        offset: u64,
-        found: &Found,
-        shared: &mut Shared,
-    ) -> Option<()> {
-        self.awaiting_page.remove(room);
-        // While the disk fails, the answer comes from memory, which lacks most messages.
-        if used_prefixes(room, shared)?.next_to_search() == Some(offset) && is_history_readable(shared) {
-            let keys = self.keys_in(room, &mut found.entries.iter(), shared);
-            let prefixes = shared.log.ledger_mut(room)?.leaf_links.prefixes.as_mut()?;
-            for key in keys {
-                prefixes.add(key);
-            }
-            let next_offset = found.continues_at.and(found.entries.last()).map(|last| last.offsets().end);
-            prefixes.on_searched(next_offset);
-            shared.log.schedule_ledger_commit(room, shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
+    /// Records the prefixes in the next page of a room's search.
+    fn add_page(&mut self, room: &Room, page: &Found, shared: &mut Shared) -> Option<()> {
+        let keys = self.keys_in(room, &mut page.entries.iter(), shared);
+        let prefixes = shared.log.ledger_mut(room)?.leaf_links.prefixes.as_mut()?;
+        for key in keys {
+            prefixes.add(key);
         }
-        self.track(room, shared)
+        prefixes.on_searched(page.continues_after().map(|last| last.offsets().end));
+        shared.log.schedule_ledger_commit(room, shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
+        Some(())
     }
 
     /// Returns the keys of the prefixes that some entries use. Names that look alike have the same key.
@@ -130,14 +122,36 @@ impl PrefixTracker {
     }
 }
 
+/// Reads the part of a room's log that has yet to be searched. Stops while the disk fails, and
+/// [`PrefixTracker::track`] then starts another search.
+async fn search(task: Task) {
+    while let Some(offset) = task.with(|room, rooms| next_to_search(room, &rooms.shared)).await {
+        let page = task.query(Query::FromOffset(offset)).await;
+        task.with(move |room, rooms| {
+            if next_to_search(room, &rooms.shared) == Some(offset) {
+                rooms
+                    .outbound
+                    .with(|outbound| _ = outbound.prefixes.add_page(room, &page, &mut rooms.shared));
+            }
+        })
+        .await;
+    }
+    task.with(|room, rooms| rooms.outbound.with(|outbound| _ = outbound.prefixes.searching.remove(room)))
+        .await;
+}
+
 /// Returns the prefixes that are known to be used in a room, or `None` if they are not tracked there.
 fn used_prefixes<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
     shared.log.leaf_links(room)?.prefixes.as_ref()
 }
 
-/// Whether queries see the whole history.
-fn is_history_readable(shared: &Shared) -> bool {
-    !shared.log.is_disk_away() && !shared.log.has_failed()
+/// Returns the offset at which the search of a room continues, if it is unfinished and can continue.
+fn next_to_search(room: &Room, shared: &Shared) -> Option<u64> {
+    // While the disk fails, queries are answered from memory, which lacks most messages.
+    if shared.log.is_disk_away() || shared.log.has_failed() {
+        return None;
+    }
+    used_prefixes(room, shared)?.next_to_search()
 }
 
 /// Returns the prefixes that a member's batch uses, and that a leaf could have as its name. Chat, the

@@ -15,7 +15,7 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
+            service::{presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
@@ -29,12 +29,14 @@ pub(super) fn start_query(shared: &mut Shared) {
     if let Some(request) = shared.membership.event_bus().take_log_request() {
         let room = request.room.clone();
         let query = Query::FromOffset(request.offsets.start);
-        shared.log.query(&room, query, Requester::Broker(Box::new(request)));
+        shared
+            .log
+            .query(&room, query, move |_, found, rooms| answer_log_request(&request, &found, &rooms.shared));
     }
 }
 
 /// Answers a request with the entries that its query has found. The page covers at least one offset.
-pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
+fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
     let wanted = &request.offsets;
     let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole: false };
     let mut has_more = found.continues_at.is_some();

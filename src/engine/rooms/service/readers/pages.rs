@@ -42,13 +42,13 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
+            service::{presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
 
 /// A part of the history for one reader.
-pub(crate) struct Page {
+pub(super) struct Page {
     /// Identifies the reader by the token of its feed.
     reader: Weak<()>,
     room: Room,
@@ -58,7 +58,7 @@ pub(crate) struct Page {
     /// Whether more entries follow.
     has_more: bool,
     /// The earliest time of arrival of the entries that the reader wants.
-    pub(crate) since: Steady,
+    since: Steady,
     /// Whether the page is a detour: its messages were appended late, but their author wrote them before the
     /// message at the bookmark.
     is_detour: bool,
@@ -170,12 +170,17 @@ impl Readers {
         });
         self.pages = pages;
         for (room, query, page) in queries {
-            shared.log.query(&room, query, Requester::Reader(page));
+            shared.log.query_since(
+                &room,
+                query,
+                page.since,
+                Box::new(move |_, found, rooms| rooms.readers.on_page(page, found, &rooms.shared)),
+            );
         }
     }
 
     /// Handles the log's answer to the query for a page.
-    pub(crate) fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
+    fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
         // The reader's queue may be too full for the page now. The reader has to wake the node when that
         // changes.
         shared.membership.event_bus().each_feed(&page.room, &mut |feed| {

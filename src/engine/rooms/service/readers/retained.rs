@@ -21,11 +21,16 @@ use crate::{
         limits::FEED_BYTES,
         rooms::{
             history::{
-                Entry,
+                Entry, History,
                 limits::{QUERY_BYTES, QUERY_ENTRIES},
                 query::{Found, Query},
             },
-            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
+            service::{
+                presentation::present,
+                privacy::decode_batch,
+                shared::Shared,
+                tasks::{self, Task},
+            },
         },
     },
 };
@@ -45,15 +50,6 @@ pub(super) struct ShedValues {
     queries: Vec<(Room, Query, Weak<()>)>,
 }
 
-/// A request of the MQTT server, which may have to wait for the disk.
-pub(crate) enum ValueRequest {
-    /// The next values and deletions of a walk, or without a walk the subjects of all of them.
-    List(Option<Walk>, Responder<Retained>),
-    /// The payloads of some subjects, which are given as hashes. A subject without a value has an empty
-    /// payload.
-    Payloads(Vec<u64>, Responder<Vec<Vec<u8>>>),
-}
-
 /// The result of [`continue_walk`].
 struct Step {
     walk: Walk,
@@ -65,7 +61,7 @@ struct Step {
 
 impl Readers {
     /// Handles the disk's answer to a reader's query for shed values.
-    pub(crate) fn on_values(&mut self, room: &Room, reader: Weak<()>, found: Found, shared: &Shared) {
+    fn on_values(&mut self, room: &Room, reader: Weak<()>, found: Found, shared: &Shared) {
         shared.membership.event_bus().each_feed(room, &mut |feed| {
             if reader.as_ptr() == Arc::as_ptr(&feed.page_token) {
                 feed.is_waiting_for_page = false;
@@ -80,7 +76,9 @@ impl ShedValues {
     pub(super) fn ask_disk(&mut self, shared: &mut Shared) {
         self.loaded.retain(|(reader, _)| reader.strong_count() > 0);
         for (room, query, reader) in self.queries.drain(..) {
-            shared.log.query(&room, query, Requester::ReaderValues(reader));
+            shared.log.query(&room, query, |room, found, rooms| {
+                rooms.readers.on_values(room, reader, found, &rooms.shared)
+            });
         }
     }
 }
@@ -146,82 +144,105 @@ fn push_gap(room: &Room, count: u32, queue: &mut Queue) {
     queue.push_at(Arc::new(gap), None);
 }
 
-impl ValueRequest {
-    /// Answers the request, or asks the disk for what it needs. `loaded` is the disk's previous answer.
-    pub(crate) fn answer(self, room: &Room, loaded: &[Entry], shared: &mut Shared) {
-        let waiting = match self {
-            ValueRequest::List(None, responder) => {
-                return responder.send(Ok(Retained::Subjects(shared.log.history().subjects(room))));
-            }
-            ValueRequest::List(Some(walk), responder) => list(room, walk, loaded, responder, shared),
-            ValueRequest::Payloads(subjects, responder) => {
-                payloads(room, subjects, loaded, responder, shared)
-            }
+/// Answers the MQTT server with the next values and deletions of a walk, or without a walk with the subjects
+/// of all of them.
+pub(crate) fn list_retained(
+    room: Room,
+    walk: Option<Walk>,
+    responder: Responder<Retained>,
+    shared: &mut Shared,
+) {
+    let Some(walk) = walk else {
+        return responder.send(Ok(Retained::Subjects(shared.log.history().subjects(&room))));
+    };
+    shared.want_history(&room);
+    tasks::spawn(room, |task| async move { responder.send(next_values(&task, walk).await) }, shared);
+}
+
+/// Continues a walk up to the first values, and reads those from the disk if they are shed.
+async fn next_values(task: &Task, mut walk: Walk) -> Result<Retained, Refusal> {
+    let mut loaded = Vec::new();
+    loop {
+        let (step, messages) = task
+            .with(move |room, rooms| {
+                let shared = &rooms.shared;
+                let mut messages = Vec::new();
+                let mut collect = |batch: Batch, _: &Entry| {
+                    let age = shared.log.age_of(room, &batch, &shared.clocks);
+                    messages.extend(batch.message.map(|message| (*message, batch.standing.rank, age)));
+                    true
+                };
+                // The next request reads again what this one does not use, so ask for no more than one turn
+                // uses.
+                let step = continue_walk(room, walk, (&loaded, FEED_BYTES), &mut collect, shared);
+                (step, messages)
+            })
+            .await;
+        walk = step.walk;
+        match step.query {
+            _ if step.unreadable_count > 0 => return Err(unreadable_values()),
+            Some(query) if messages.is_empty() => loaded = task.query(query).await.entries,
+            _ => return Ok(Retained::Values(messages, Box::new(walk))),
+        }
+    }
+}
+
+/// Answers the MQTT server with the payloads of some subjects, which are given as hashes. A subject without a
+/// value has an empty payload.
+pub(crate) fn payloads(
+    room: Room,
+    subjects: Vec<u64>,
+    responder: Responder<Vec<Vec<u8>>>,
+    shared: &mut Shared,
+) {
+    tasks::spawn(room, |task| async move { responder.send(read_payloads(&task, subjects).await) }, shared);
+}
+
+async fn read_payloads(task: &Task, subjects: Vec<u64>) -> Result<Vec<Vec<u8>>, Refusal> {
+    let wanted = subjects.clone();
+    let select = move |room: &Room, history: &History| {
+        let values = wanted.iter().filter_map(|subject| history.retained_value(room, *subject));
+        Found { entries: values.cloned().collect(), ..Found::default() }
+    };
+    let mut values = with_envelopes(task, select).await?.entries.into_iter().peekable();
+    let payloads = task.with(move |room, rooms| {
+        let private_rooms = &rooms.shared.membership.privacy().private_rooms;
+        let mut payload = |subject: u64| {
+            let entry = values.next_if(|entry| entry.subject == subject)?;
+            let batch = decode_batch(private_rooms, room, &entry, Origin::Earlier)?;
+            Some(batch.message?.content.data()?.bytes.clone())
         };
-        if let Some((query, request)) = waiting {
-            shared.log.query(room, query, Requester::BrokerValues(Box::new(request)));
+        subjects.into_iter().map(|subject| payload(subject).unwrap_or_default()).collect()
+    });
+    Ok(payloads.await)
+}
+
+/// Returns the retained values that `select` picks, and reads the envelopes of shed ones from the disk. The
+/// values are selected again after each read, since others may have replaced them meanwhile.
+pub(crate) async fn with_envelopes(
+    task: &Task,
+    select: impl FnOnce(&Room, &History) -> Found + Clone + Send + 'static,
+) -> Result<Found, Refusal> {
+    let mut loaded = Vec::new();
+    loop {
+        let select = select.clone();
+        let found = task.with(move |room, rooms| select(room, rooms.shared.log.history())).await;
+        let entries: Option<Vec<Entry>> =
+            found.entries.iter().map(|entry| entry.with_envelope(&loaded)).collect();
+        match entries {
+            Some(entries) if entries.iter().any(Entry::is_shed) => return Err(unreadable_values()),
+            Some(entries) => return Ok(Found { entries, ..found }),
+            None => {
+                let query = Query::for_shed(&mut found.entries.iter(), usize::MAX);
+                loaded = task.query(query.ok_or_else(unreadable_values)?).await.entries;
+            }
         }
     }
 }
 
 /// Returns the refusal of a request for shed values while the disk cannot be read.
-pub(crate) fn unreadable_values() -> Refusal {
+fn unreadable_values() -> Refusal {
     Refusal::File("the retained messages on disk cannot be read; 'warren status' says what to do".into())
-}
-
-/// Answers [`ValueRequest::List`], or returns the query that has to come first.
-fn list(
-    room: &Room,
-    walk: Walk,
-    loaded: &[Entry],
-    responder: Responder<Retained>,
-    shared: &mut Shared,
-) -> Option<(Query, ValueRequest)> {
-    shared.want_history(room);
-    let mut messages = Vec::new();
-    let mut collect = |batch: Batch, _: &Entry| {
-        let age = shared.log.age_of(room, &batch, &shared.clocks);
-        if let Some(message) = batch.message {
-            messages.push((*message, batch.standing.rank, age));
-        }
-        true
-    };
-    // The next request reads again what this one does not use, so ask for no more than one turn uses.
-    let step = continue_walk(room, walk, (loaded, FEED_BYTES), &mut collect, shared);
-    match step.query {
-        _ if step.unreadable_count > 0 => responder.send(Err(unreadable_values())),
-        Some(query) if messages.is_empty() => {
-            return Some((query, ValueRequest::List(Some(step.walk), responder)));
-        }
-        _ => responder.send(Ok(Retained::Values(messages, Box::new(step.walk)))),
-    }
-    None
-}
-
-/// Answers [`ValueRequest::Payloads`], or returns the query that has to come first.
-fn payloads(
-    room: &Room,
-    subjects: Vec<u64>,
-    loaded: &[Entry],
-    responder: Responder<Vec<Vec<u8>>>,
-    shared: &Shared,
-) -> Option<(Query, ValueRequest)> {
-    let value = |subject: &u64| shared.log.history().retained_value(room, *subject);
-    if subjects.iter().filter_map(value).any(|entry| entry.with_envelope(loaded).is_none()) {
-        let query = Query::for_shed(&mut subjects.iter().filter_map(value), usize::MAX)?;
-        return Some((query, ValueRequest::Payloads(subjects, responder)));
-    }
-    let payload = |subject: &u64| {
-        let entry = value(subject)?.with_envelope(loaded)?;
-        let batch = decode_batch(&shared.membership.privacy().private_rooms, room, &entry, Origin::Earlier)?;
-        Some(batch.message?.content.data()?.bytes.clone())
-    };
-    if loaded.iter().any(Entry::is_shed) {
-        responder.send(Err(unreadable_values()));
-    } else {
-        responder.send(Ok(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()));
-    }
-    None
 }
 
 /// Passes the next retained values and deletions to `recipient`, until it returns `false`, this turn's work

@@ -16,10 +16,13 @@ use libp2p::PeerId;
 
 use super::Recovery;
 use crate::{
-    base::model::{
-        Room,
-        cursor::author_of,
-        dating::{Dating, Steady, millis},
+    base::{
+        features,
+        model::{
+            Room,
+            cursor::author_of,
+            dating::{Dating, Steady, millis},
+        },
     },
     engine::{
         api::start_point::MessageInfo,
@@ -34,7 +37,7 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Requester, shared::Shared},
+            service::shared::Shared,
         },
     },
 };
@@ -107,7 +110,9 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
         include_undelivered(query, &ledger.undelivered);
     }
     match query {
-        Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), checkpoint)),
+        Some(query) => shared.log.query(room, query, move |_, found, rooms| {
+            supply(errand, Some(found), checkpoint, &mut rooms.shared)
+        }),
         None => supply(errand, None, checkpoint, shared),
     }
     Some(())
@@ -129,7 +134,7 @@ fn include_undelivered(query: &mut Query, undelivered: &Undelivered) {
 
 /// Answers an errand. `found` is the result of its query, if it needed one. `checkpoint` is the ledger's
 /// checkpoint at the time of that query.
-pub(crate) fn supply(
+fn supply(
     DataRequest { room, peer, need, answer, .. }: DataRequest,
     found: Option<Found>,
     checkpoint: Checkpoint,
@@ -174,36 +179,30 @@ pub(crate) fn supply(
             }
         }
     }
-    let query = response.selection.query_for_shed();
-    let pending = PendingResponse { room: room.clone(), response, answer };
-    match query {
-        Some(query) => shared.log.query(&room, query, Requester::ExchangeValues(Box::new(pending))),
-        None => pending.send(&Found::default(), shared),
+    if features::HISTORY.is_built
+        && let Some(query) = response.selection.query_for_shed()
+    {
+        shared.log.query(&room, query, move |room, found, rooms| {
+            response.selection.add_envelopes(&found.entries);
+            respond(room, response, answer, &rooms.shared);
+        });
+    } else {
+        respond(&room, response, answer, shared);
     }
 }
 
-/// The answer to an errand, while the disk reads the envelopes of its shed retained values.
-pub(crate) struct PendingResponse {
-    room: Room,
-    response: DataResponse,
-    answer: oneshot::Sender<DataResponse>,
-}
-
-impl PendingResponse {
-    /// Adds the envelopes that were `found` and the keys that the peer may lack, and sends the answer.
-    pub(crate) fn send(mut self, found: &Found, shared: &Shared) {
-        self.response.selection.add_envelopes(&found.entries);
-        if let Some(access) = shared.membership.private().get(&self.room) {
-            let own = author_of(&shared.membership.local());
-            let entries = self.response.found.entries.iter().chain(self.response.selection.entries());
-            let keys = access.lend_keys(
-                &mut entries.filter_map(|entry| Some((entry.data.as_deref()?, entry.author() == own))),
-            );
-            self.response.keys = keys;
-        }
-        // The exchange may have ended.
-        let _ = self.answer.send(self.response);
+/// Adds the keys that the peer may lack to a response, and sends it.
+fn respond(room: &Room, mut response: DataResponse, answer: oneshot::Sender<DataResponse>, shared: &Shared) {
+    if let Some(access) = shared.membership.private().get(room) {
+        let own = author_of(&shared.membership.local());
+        let entries = response.found.entries.iter().chain(response.selection.entries());
+        let keys = access.lend_keys(
+            &mut entries.filter_map(|entry| Some((entry.data.as_deref()?, entry.author() == own))),
+        );
+        response.keys = keys;
     }
+    // The exchange may have ended.
+    let _ = answer.send(response);
 }
 
 /// Encodes which messages this node wants of the `runs` that a neighbour has listed.

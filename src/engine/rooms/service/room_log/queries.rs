@@ -1,11 +1,11 @@
-//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
-//! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
+//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued as a step
+//! for `Rooms` to run: within the same step if it comes from memory, and later if it comes from the disk.
 
 use std::time::Duration;
 
 use async_channel::Sender;
 
-use super::{LoggedRoom, RoomLog, store::Store};
+use super::{LoggedRoom, OnFound, RoomLog, Step, store::Store};
 use crate::{
     base::{
         features,
@@ -27,7 +27,7 @@ use crate::{
                 ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
                 query::{Found, Query},
             },
-            service::{Requester, clocks::Clocks},
+            service::{Rooms, clocks::Clocks},
         },
     },
 };
@@ -58,7 +58,10 @@ impl RoomLog {
     ) {
         match self.logged(room).and_then(|state| state.inputs.for_client(client)) {
             Some(input) if input.body.is_none_or(has_body) => {
-                self.query(room, input.query(author_of(&self.local)), Requester::Input(answer));
+                self.query(room, input.query(author_of(&self.local)), move |_, found, rooms| {
+                    let has_first_message = !found.entries.is_empty();
+                    rooms.shared.log.answer_input_check(has_first_message, &answer);
+                });
             }
             // The payload of the client's first large message is gone.
             Some(_) => self.answer_input_check(false, &answer),
@@ -69,11 +72,7 @@ impl RoomLog {
 
     /// Sends the result of [`Self::check_queued_messages_kept`]. `has_all_messages` is set if no message was
     /// dropped.
-    pub(crate) fn answer_input_check(
-        &self,
-        has_all_messages: bool,
-        answer: &Sender<Result<Answer, Refusal>>,
-    ) {
+    fn answer_input_check(&self, has_all_messages: bool, answer: &Sender<Result<Answer, Refusal>>) {
         let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
         let why = format!(
             "the node has dropped the first of these messages, which no member has; raise its {bound}"
@@ -126,11 +125,6 @@ impl RoomLog {
     /// Returns this node's positions towards its hub or its leaves in a room.
     pub(crate) fn leaf_links(&self, room: &Room) -> Option<&LeafLinkStates> {
         Some(&self.logged(room)?.order.ledger.leaf_links)
-    }
-
-    /// Whether an answer to a query waits for [`Self::next_answer`].
-    pub(crate) fn has_answer(&self) -> bool {
-        !self.answers.is_empty()
     }
 
     /// Whether the memory of the process is full.
@@ -223,42 +217,51 @@ impl RoomLog {
             state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
         if self.store().is_some() && batch.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
-            self.query(room, Query::Runs(vec![run]), Requester::Ledger);
+            // `complete_answer` puts the run into the ledger.
+            self.query(room, Query::Runs(vec![run]), |_, _, _| {});
         }
     }
 
-    /// Starts a query. Its answer comes from [`Self::next_answer`].
-    pub(crate) fn query(&mut self, room: &Room, query: Query, requester: Requester) {
-        let Some(Some(store)) = self.store.get_mut() else {
-            return self.answers.push_back((room.clone(), requester, self.find(room, &query, Steady::MIN)));
-        };
-        let since = requester.since();
-        store.flush(room, &self.rooms);
-        store.archive.ask(room, query.clone(), since, (room.clone(), query, requester));
-    }
-
-    pub(crate) fn next_answer(&mut self) -> Option<(Room, Requester, Found)> {
-        self.answers.pop_front()
-    }
-
-    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then
-    /// answers instead.
-    pub(super) fn on_disk_answer(
+    /// Starts a query, whose answer goes to `on_found`. Several queries in a row are easier to write as a
+    /// [`Task`](crate::engine::rooms::service::tasks::Task).
+    pub(crate) fn query(
         &mut self,
         room: &Room,
-        query: &Query,
-        requester: Requester,
-        found: Option<Found>,
+        query: Query,
+        on_found: impl FnOnce(&Room, Found, &mut Rooms) + Send + 'static,
     ) {
-        let Some(Some(store)) = self.store.get() else { return };
-        // A search fails instead, since the user would mistake the hits in memory for those of the whole
-        // history.
-        if let Requester::Search(_, answer) = &requester
-            && found.is_none()
-        {
-            let why = "the history on disk cannot be read; 'warren status' says what to do";
-            return reply(answer, Err(Refusal::File(why.into())));
+        self.query_since(room, query, Steady::MIN, Box::new(on_found));
+    }
+
+    /// Like [`Self::query`], but the disk may skip the entries that arrived before `since`.
+    pub(crate) fn query_since(&mut self, room: &Room, query: Query, since: Steady, on_found: OnFound) {
+        let Some(Some(store)) = self.store.get_mut() else {
+            return self.push_answer(room.clone(), self.find(room, &query, Steady::MIN), on_found);
+        };
+        store.flush(room, &self.rooms);
+        store.archive.ask(room, query.clone(), since, (room.clone(), query, on_found));
+    }
+
+    pub(super) fn push_answer(&mut self, room: Room, found: Found, on_found: OnFound) {
+        self.push_step(Box::new(move |rooms| on_found(&room, found, rooms)));
+    }
+
+    pub(crate) fn push_step(&mut self, step: Step) {
+        self.steps.push_back(step);
+    }
+
+    pub(crate) fn next_step(&mut self) -> Option<Step> {
+        self.steps.pop_front()
+    }
+
+    /// Brings the disk's answer to a query up to date. `found` is `None` if the disk cannot be read, and the
+    /// memory then answers instead.
+    pub(super) fn complete_answer(&mut self, room: &Room, query: &Query, found: Option<Found>) -> Found {
+        if let Query::Values(wanted) = query {
+            let stored = found.as_ref().map(|found| &found.entries[..]);
+            return Found { entries: self.history.on_loaded(room, wanted, stored), ..Found::default() };
         }
+        let Some(Some(store)) = self.store.get() else { return Found::default() };
         // Runs that were read from the disk go back into the ledger in memory.
         if matches!(query, Query::Runs(_))
             && let Some(found) = &found
@@ -272,10 +275,10 @@ impl RoomLog {
         let mut found = match found {
             Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),
             Some(found) => found,
-            None => self.find(room, query, Steady::MIN),
+            None => Found { is_disk_unreadable: true, ..self.find(room, query, Steady::MIN) },
         };
         store.apply_replacements(room, &mut found.entries);
-        self.answers.push_back((room.clone(), requester, found));
+        found
     }
 
     /// Answers a query from memory, with the messages that have arrived since a time.

@@ -9,7 +9,7 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
-use super::{LoggedRoom, RoomLog};
+use super::{LoggedRoom, OnFound, RoomLog};
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
@@ -40,7 +40,7 @@ use crate::{
             },
             private::Source,
             service::{
-                Context, Requester,
+                Context,
                 clocks::Clocks,
                 privacy::{Privacy, decode_batch},
             },
@@ -51,7 +51,7 @@ use crate::{
 
 /// The state that only a node with a history on disk has.
 pub(super) struct Store {
-    pub(super) archive: Archive<(Room, Query, Requester), Waiter>,
+    pub(super) archive: Archive<(Room, Query, OnFound), Waiter>,
     /// Maximum size of the database in bytes, or `None` if the database could not be opened.
     pub(super) max_bytes: Option<u64>,
     /// A channel that exists while the disk has been missing since the start. Nothing is sent on it: dropping
@@ -114,6 +114,8 @@ pub(crate) struct Restored {
     /// The offset from which clients that want all history get its messages, at the first join since the
     /// start.
     pub(crate) replay_from: Option<u64>,
+    /// The offset before which the latest messages are shown to people, at the first join since the start.
+    pub(crate) backlog_end: Option<u64>,
     /// The messages with large payloads.
     pub(crate) large: Vec<Entry>,
     /// Versions of messages that an older warren has not applied, the latest last.
@@ -512,16 +514,7 @@ impl RoomLog {
             if !is_database_late {
                 restored.replay_from = Some(self.replay_start(room, stored_length));
             }
-            // Fetch the latest page of chat, and the latest page of all messages. `before` lies after any
-            // entry.
-            for is_chat in [true, false] {
-                let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
-                self.query(
-                    room,
-                    Query::Page { before, only_chat: is_chat },
-                    Requester::Backlog { is_chat, end: stored_length },
-                );
-            }
+            restored.backlog_end = Some(stored_length);
             waiting = unjoined.without_offset;
         }
         if is_database_late {
@@ -555,11 +548,9 @@ impl RoomLog {
     fn handle_archive_events(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_event()) {
             match (news, &mut mesh) {
-                (ArchiveEvent::Found((room, Query::Values(wanted), requester), found), _) => {
-                    self.on_values_loaded(room, &wanted, requester, found)
-                }
-                (ArchiveEvent::Found((room, query, requester), found), _) => {
-                    self.on_disk_answer(&room, &query, requester, found)
+                (ArchiveEvent::Found((room, query, on_found), found), _) => {
+                    let found = self.complete_answer(&room, &query, found);
+                    self.push_answer(room, found, on_found);
                 }
                 (ArchiveEvent::Stored(Waiter::Answer(to, answer), failure), _) => {
                     let mut answer = *answer;

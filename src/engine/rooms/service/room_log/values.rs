@@ -5,13 +5,10 @@ use std::time::Instant;
 use super::RoomLog;
 use crate::{
     base::model::{
-        MessageId, Room,
+        Room,
         space::{BrokerStorage, Space},
     },
-    engine::rooms::{
-        history::{log::Storage, query::Found, record::Write},
-        service::Requester,
-    },
+    engine::rooms::history::{log::Storage, record::Write},
 };
 
 /// While the memory of the process is full, retained values that the disk has get a quarter of their usual
@@ -61,17 +58,5 @@ impl RoomLog {
                 store.archive.write(room, Write::LacksValues(lacks_values), now);
             }
         }
-    }
-
-    /// Queues the disk's answer to a query for shed values. `found` is `None` if the disk cannot be read.
-    pub(super) fn on_values_loaded(
-        &mut self,
-        room: Room,
-        wanted: &[(u64, MessageId)],
-        requester: Requester,
-        found: Option<Found>,
-    ) {
-        let entries = self.history.on_loaded(&room, wanted, found.as_ref().map(|found| &found.entries[..]));
-        self.answers.push_back((room, requester, Found { entries, ..Found::default() }));
     }
 }
