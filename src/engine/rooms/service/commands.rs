@@ -258,27 +258,11 @@ impl Rooms {
         wanted: (&Earlier, Paging),
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.shared.resolve_readable_room(room.clone(), wanted.0) {
-            Ok(room) if self.log().has_disk() => {
-                listing::list_stored(room, before, limit, wanted, answer, &mut self.shared);
-                self.route_answers();
-            }
-            _ => reply(&answer, self.list_in_memory(room, before, limit, wanted)),
+        match self.shared.resolve_readable_room(room, wanted.0) {
+            Ok(room) => listing::answer(room, before, limit, wanted, answer, &mut self.shared),
+            Err(refusal) => reply(&answer, Err(refusal)),
         }
-    }
-
-    /// Like `list_history`, but answers at once, with only the messages in memory.
-    pub(crate) fn list_in_memory(
-        &mut self,
-        room: Option<Room>,
-        before: Option<u64>,
-        limit: usize,
-        wanted: (&Earlier, Paging),
-    ) -> Result<Answer, Refusal> {
-        let room = self.shared.resolve_readable_room(room, wanted.0)?;
-        self.shared.want_history(&room);
-        let messages = listing::latest_in_memory(&room, before, limit, wanted, &self.shared);
-        Ok(Answer::History(room, messages))
+        self.route_answers();
     }
 
     /// Searches the next page of the history, and answers with the updated `search`.

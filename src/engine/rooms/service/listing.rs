@@ -15,7 +15,7 @@ use crate::{
         model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady},
     },
     engine::{
-        api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN},
+        api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
         rooms::history::{
             History, limits,
             query::{Found, Query},
@@ -50,8 +50,8 @@ struct Listing {
     is_complete: bool,
 }
 
-/// Answers with the latest messages on the disk from before a time, the oldest first.
-pub(super) fn list_stored(
+/// Answers with the latest messages from before a time, the oldest first.
+pub(super) fn answer(
     room: Room,
     before: Option<u64>,
     limit: usize,
@@ -60,6 +60,10 @@ pub(super) fn list_stored(
     shared: &mut Shared,
 ) {
     shared.want_history(&room);
+    if !shared.log.has_disk() {
+        let messages = latest_in_memory(&room, before, limit, wanted, shared);
+        return reply(&answer, Ok(Answer::History(room, messages)));
+    }
     let listing = new_listing(before, limit, wanted, shared);
     let max_retained_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
     tasks::answer(room, answer, |task| list(task, listing, max_retained_bytes), shared);
@@ -98,7 +102,7 @@ pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), share
 }
 
 /// Returns the latest messages in memory from before a time, the oldest first.
-pub(super) fn latest_in_memory(
+fn latest_in_memory(
     room: &Room,
     before: Option<u64>,
     limit: usize,
