@@ -20,6 +20,13 @@ use crate::{
 /// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
 const QUOTE_CHARS: usize = 50;
 
+/// Decodes a stored message, and [presents](present) it.
+pub(super) fn presented_batch(room: &Room, entry: &Entry, origin: Origin, shared: &Shared) -> Option<Batch> {
+    let mut batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)?;
+    present(room, &mut batch, shared);
+    Some(batch)
+}
+
 /// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message.
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
     batch.nick = shared.membership.shown_name(room, &batch.author, batch.nick.take());
@@ -77,12 +84,7 @@ pub(super) fn messages_of(
     shared: &Shared,
 ) -> Vec<Message> {
     let mut messages = Vec::new();
-    let Some(mut batch) =
-        decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
-    else {
-        return messages;
-    };
-    present(room, &mut batch, shared);
+    let Some(batch) = presented_batch(room, entry, Origin::Earlier, shared) else { return messages };
     let Some(message) = batch.message.filter(|message| message.corrects().is_none()) else { return messages };
     if has_attachments && message.content.attachment().is_some() {
         messages.push(*message);

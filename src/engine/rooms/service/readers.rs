@@ -13,8 +13,12 @@ mod retained;
 use std::time::Instant;
 
 pub(super) use self::retained::{list_retained, payloads, with_envelopes};
-use self::{backlog::Backlog, pages::Page, retained::ShedValues};
-use super::{Context, presentation::present, privacy::decode_batch, shared::Shared};
+use self::{backlog::Backlog, pages::Page};
+use super::{
+    Context,
+    presentation::{present, presented_batch},
+    shared::Shared,
+};
 use crate::{
     base::{
         features,
@@ -50,9 +54,8 @@ use crate::{
 /// The pages, backlogs and pauses of the readers that cannot simply get each new batch.
 #[derive(Default)]
 pub(super) struct Readers {
-    /// The next page for each reader that is behind.
+    /// The pages of the readers that are behind.
     pages: Vec<Page>,
-    shed_values: ShedValues,
     /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
     /// Until when some followers of a room wait for the first comparison of histories with a neighbour.
@@ -212,7 +215,6 @@ impl Readers {
             now < *until && (!is_settled || schedule.has_work(room))
         });
         self.feed_readers(shared);
-        self.shed_values.ask_disk(shared);
         if features::MQTT.is_built {
             log_pages::start_query(shared);
         }
@@ -235,16 +237,9 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let Some(mut batch) =
-            decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
-        else {
-            return;
-        };
-        if shared.log.is_expired(room, entry, &shared.clocks) {
-            return;
-        }
-        present(room, &mut batch, shared);
-        if let Some(message) = batch.message
+        if !shared.log.is_expired(room, entry, &shared.clocks)
+            && let Some(batch) = presented_batch(room, entry, Origin::Earlier, shared)
+            && let Some(message) = batch.message
             && shared.membership.joined().contains_key(room)
         {
             self.backlog(room).push(&message, shared.clocks.time());

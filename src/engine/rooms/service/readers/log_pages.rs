@@ -15,7 +15,7 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{presentation::present, privacy::decode_batch, shared::Shared},
+            service::{presentation::presented_batch, shared::Shared},
         },
     },
 };
@@ -66,8 +66,7 @@ fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
-    let mut batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)?;
-    present(room, &mut batch, shared);
+    let batch = presented_batch(room, entry, origin, shared)?;
     Some(WholeEnvelope {
         rank: batch.standing.rank,
         position: None,

@@ -14,7 +14,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use super::{Readers, retained::give_retained};
+use super::{
+    Readers,
+    retained::{Walked, give_retained},
+};
 use crate::{
     base::{
         features,
@@ -59,9 +62,18 @@ pub(super) struct Page {
     has_more: bool,
     /// The earliest time of arrival of the entries that the reader wants.
     since: Steady,
-    /// Whether the page is a detour: its messages were appended late, but their author wrote them before the
-    /// message at the bookmark.
-    is_detour: bool,
+    kind: Kind,
+}
+
+/// The contents of a [`Page`]. A reader has at most one page of values, and one of the other kinds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// The entries from the reader's bookmark on.
+    Log,
+    /// Messages that were appended late, but that their author wrote before the message at the bookmark.
+    Detour,
+    /// [Shed](Entry::shed_bytes) retained values, with their envelopes.
+    Values,
 }
 
 /// The next step for a reader.
@@ -76,7 +88,7 @@ enum Next {
 
 impl Page {
     /// Returns the page with the entries that its query has found.
-    pub(super) fn with_entries(self, found: Found) -> Self {
+    fn with_entries(self, found: Found) -> Self {
         Page { entries: found.entries.into(), has_more: found.continues_at.is_some(), ..self }
     }
 
@@ -92,8 +104,8 @@ impl Page {
     /// Drops the entries beyond about `max_bytes`. The next page then begins with them. `usize::MAX` means no
     /// limit.
     fn shortened_to(mut self, max_bytes: usize) -> Self {
-        // A detour cannot be continued in the middle.
-        if max_bytes == usize::MAX || self.is_detour {
+        // Only the log can be continued in the middle.
+        if max_bytes == usize::MAX || self.kind != Kind::Log {
             return self;
         }
         let mut bytes = 0;
@@ -109,6 +121,10 @@ impl Page {
         self
     }
 
+    fn is_for(&self, feed: &Feed) -> bool {
+        self.reader.as_ptr() == Arc::as_ptr(&feed.page_token)
+    }
+
     fn new(feed: &Feed, log_length: u64) -> Self {
         Page {
             reader: Arc::downgrade(&feed.page_token),
@@ -117,7 +133,7 @@ impl Page {
             log_length,
             has_more: false,
             since: Steady::MIN,
-            is_detour: false,
+            kind: Kind::Log,
         }
     }
 }
@@ -129,66 +145,79 @@ impl Readers {
             shared.log.is_drained(),
             "a reader that catches up must not be offered the same batches afterwards"
         );
-        let mut pages = std::mem::take(&mut self.pages);
         let mut queries = Vec::new();
-        pages.retain(|page| page.reader.strong_count() > 0);
-        shared.membership.event_bus().catch_up(&mut |feed, queue| {
-            let page_index =
-                pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.page_token));
-            feed.queue_first_gap(queue);
-            let was_paused = feed.is_paused;
-            let is_leaving =
-                feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_leaving);
-            let is_still_paused = was_paused && self.paused_until.contains_key(&feed.room);
-            feed.is_paused = is_still_paused || is_leaving;
-            // Retained values come first. `is_waiting_for_page` is set while the disk has yet to answer the query for
-            // a page.
-            let has_all_retained = give_retained(feed, queue, &mut self.shed_values, shared);
-            if !has_all_retained || feed.is_paused || feed.is_waiting_for_page {
-                return;
-            }
-            let Some(state) = shared.log.logged(&feed.room) else { return feed.finish_catching_up(queue) };
-            // The page of a paused detour is outdated if late messages were appended during the pause.
-            let is_outdated = |page: &Page| {
-                page.is_detour && was_paused && page.log_length <= state.order.ledger.late_offset
-            };
-            let mut next = match page_index.map(|at| pages.swap_remove(at)) {
-                Some(page) if !is_outdated(&page) => Next::Page(page),
-                _ => next_page(feed, &state.order, shared),
-            };
-            if let Next::Page(page) = next {
-                next = read_page(feed, queue, page, &state.order, shared);
-            }
-            match next {
-                Next::Page(rest) => pages.push(rest.shortened_to(queue.max_read_ahead_bytes())),
+        self.pages.retain(|page| page.reader.strong_count() > 0);
+        shared.membership.event_bus().catch_up(
+            &mut |feed, queue| match self.feed_reader(feed, queue, shared) {
+                Next::Page(rest) => self.pages.push(rest.shortened_to(queue.max_read_ahead_bytes())),
                 Next::Later => {}
                 Next::Query(query, page) => {
                     feed.is_waiting_for_page = shared.log.has_disk();
-                    queries.push((feed.room.clone(), query, page));
+                    queries.push((query, page));
                 }
-            }
-        });
-        self.pages = pages;
-        for (room, query, page) in queries {
+            },
+        );
+        for (query, page) in queries {
+            let room = page.room.clone();
             shared.log.query_since(
                 &room,
                 query,
                 page.since,
-                Box::new(move |_, found, rooms| rooms.readers.on_page(page, found, &rooms.shared)),
+                Box::new(move |_, found, rooms| {
+                    rooms.readers.on_page(page.with_entries(found), &rooms.shared)
+                }),
             );
         }
     }
 
-    /// Handles the log's answer to the query for a page.
-    fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
+    /// Gives one reader its next retained values, or else its next entries of the log.
+    fn feed_reader(&mut self, feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> Next {
+        feed.queue_first_gap(queue);
+        let was_paused = feed.is_paused;
+        let state = shared.log.logged(&feed.room);
+        let is_leaving = feed.is_follower() && state.is_some_and(|state| state.is_leaving);
+        let is_still_paused = was_paused && self.paused_until.contains_key(&feed.room);
+        feed.is_paused = is_still_paused || is_leaving;
+
+        let mut values =
+            self.pages.extract_if(.., |page| page.is_for(feed) && page.kind == Kind::Values).next();
+        let loaded = values.as_mut().map(|page| &*page.entries.make_contiguous()).unwrap_or_default();
+        match give_retained(feed, queue, loaded, shared) {
+            Walked::Part => return values.map_or(Next::Later, Next::Page),
+            _ if feed.is_waiting_for_page => return Next::Later,
+            Walked::ToShed(query) => {
+                return Next::Query(query, Page { kind: Kind::Values, ..Page::new(feed, 0) });
+            }
+            Walked::All if feed.is_paused => return Next::Later,
+            Walked::All => {}
+        }
+        let Some(state) = state else {
+            feed.finish_catching_up(queue);
+            return Next::Later;
+        };
+        // The page of a paused detour is outdated if late messages were appended during the pause.
+        let is_outdated = |page: &Page| {
+            page.kind == Kind::Detour && was_paused && page.log_length <= state.order.ledger.late_offset
+        };
+        let kept = self.pages.extract_if(.., |page| page.is_for(feed)).next();
+        let next = match kept {
+            Some(page) if !is_outdated(&page) => Next::Page(page),
+            _ => next_page(feed, &state.order, shared),
+        };
+        let Next::Page(page) = next else { return next };
+        read_page(feed, queue, page, &state.order, shared)
+    }
+
+    /// Keeps a page that the log has filled.
+    fn on_page(&mut self, page: Page, shared: &Shared) {
         // The reader's queue may be too full for the page now. The reader has to wake the node when that
         // changes.
         shared.membership.event_bus().each_feed(&page.room, &mut |feed| {
-            if page.reader.as_ptr() == Arc::as_ptr(&feed.page_token) {
+            if page.is_for(feed) {
                 feed.is_waiting_for_page = false;
             }
         });
-        self.pages.push(page.with_entries(found));
+        self.pages.push(page);
     }
 }
 
@@ -229,6 +258,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
 fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
     let room = &feed.room.clone();
     let now = shared.clocks.time();
+    let is_detour = page.kind == Kind::Detour;
     let mut has_progressed = false;
     while let Some(entry) = page.entries.front() {
         let message = entry.message_info();
@@ -238,14 +268,14 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         if queue.is_filled() {
             return Next::Page(page);
         }
-        if offsets.start > bookmark && !page.is_detour {
+        if offsets.start > bookmark && !is_detour {
             skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
         let is_skipped_as_expired =
             is_optional_for(feed, entry) && shared.log.is_expired(room, entry, &shared.clocks);
         // The offset up to which the reader has read the log after this entry. A detour does not advance it.
-        let mark = if page.is_detour { bookmark } else { offsets.end };
+        let mark = if is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&message) && !is_skipped_as_expired;
         if is_wanted
             && offsets.end > bookmark
@@ -253,12 +283,10 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             && let Some(mut batch) =
                 decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)
         {
-            if !page.is_detour
-                && let Some(query) = detour_query(feed, entry, &order.ledger)
-            {
+            if !is_detour && let Some(query) = detour_query(feed, entry, &order.ledger) {
                 return Next::Query(
                     query,
-                    Page { is_detour: true, ..Page::new(feed, order.ledger.counts.length) },
+                    Page { kind: Kind::Detour, ..Page::new(feed, order.ledger.counts.length) },
                 );
             }
             if awaits_earlier(feed, &batch, shared) {
@@ -266,7 +294,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
                 return Next::Page(page);
             }
             present(room, &mut batch, shared);
-            let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
+            let is_late = !is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &batch, &shared.clocks);
             let is_first_of_run = feed.cursor().position(message.end.author, batch.place.run).is_none();
             if is_first_of_run {
@@ -290,10 +318,10 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         feed.bookmark = Some(mark);
         page.entries.pop_front();
     }
-    if page.is_detour && !has_progressed {
+    if is_detour && !has_progressed {
         // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
         feed.fruitless_search = feed.bookmark.map(|bookmark| (bookmark, page.log_length));
-    } else if !page.is_detour && !page.has_more {
+    } else if !is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
     }
     Next::Later

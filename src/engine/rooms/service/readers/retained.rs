@@ -2,9 +2,8 @@
 //! blocked. A `Walk` records how far the recipient has come. It goes in passes: the first covers all values,
 //! and each later one those that have arrived since.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use super::Readers;
 use crate::{
     base::model::{
         Content, Room,
@@ -26,7 +25,7 @@ use crate::{
                 query::{Found, Query},
             },
             service::{
-                presentation::present,
+                presentation::presented_batch,
                 privacy::decode_batch,
                 shared::Shared,
                 tasks::{self, Task},
@@ -41,13 +40,14 @@ const FEED_SCANS_PER_TURN: usize = 4096;
 /// The cost of decoding an entry, as a number of scanned entries. It counts towards [`FEED_SCANS_PER_TURN`].
 const FEED_DECODE_COST: usize = 32;
 
-/// The [shed](Entry::shed_bytes) values that the readers have asked the disk for.
-#[derive(Default)]
-pub(super) struct ShedValues {
-    /// The disk's latest answer for each reader that has yet to get all of it, with the token of its feed.
-    loaded: Vec<(Weak<()>, Vec<Entry>)>,
-    /// The queries that [`Self::ask_disk`] has yet to make.
-    queries: Vec<(Room, Query, Weak<()>)>,
+/// The state of a reader after [`give_retained`].
+pub(super) enum Walked {
+    /// The reader has all retained values that it wants.
+    All,
+    /// The reader gets more values in a later turn.
+    Part,
+    /// The next values are [shed](Entry::shed_bytes), and this query reads them.
+    ToShed(Query),
 }
 
 /// The result of [`continue_walk`].
@@ -59,42 +59,11 @@ struct Step {
     unreadable_count: u32,
 }
 
-impl Readers {
-    /// Handles the disk's answer to a reader's query for shed values.
-    fn on_values(&mut self, room: &Room, reader: Weak<()>, found: Found, shared: &Shared) {
-        shared.membership.event_bus().each_feed(room, &mut |feed| {
-            if reader.as_ptr() == Arc::as_ptr(&feed.page_token) {
-                feed.is_waiting_for_page = false;
-            }
-        });
-        self.shed_values.loaded.push((reader, found.entries));
-    }
-}
-
-impl ShedValues {
-    /// Makes the queries that [`give_retained`] has collected, and forgets the readers that are gone.
-    pub(super) fn ask_disk(&mut self, shared: &mut Shared) {
-        self.loaded.retain(|(reader, _)| reader.strong_count() > 0);
-        for (room, query, reader) in self.queries.drain(..) {
-            shared.log.query(&room, query, |room, found, rooms| {
-                rooms.readers.on_values(room, reader, found, &rooms.shared)
-            });
-        }
-    }
-}
-
-/// Gives a reader some retained values, if it wants any. Returns whether the reader now has all of them.
-pub(super) fn give_retained(
-    feed: &mut Feed,
-    queue: &mut Queue,
-    shed: &mut ShedValues,
-    shared: &Shared,
-) -> bool {
-    let Some(previous_walk) = feed.walk() else { return true };
+/// Gives a reader some retained values, if it wants any. `loaded` is the answer to the latest
+/// [`Walked::ToShed`].
+pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, loaded: &[Entry], shared: &Shared) -> Walked {
+    let Some(previous_walk) = feed.walk() else { return Walked::All };
     let room = &feed.room.clone();
-    let reader = Arc::downgrade(&feed.page_token);
-    let loaded = shed.loaded.extract_if(.., |(other, _)| other.ptr_eq(&reader)).next();
-    let loaded = loaded.map(|(_, entries)| entries).unwrap_or_default();
     let max_bytes = queue.max_read_ahead_bytes().min(QUERY_BYTES);
     let state = shared.log.logged(room);
     let history = shared.log.history();
@@ -114,7 +83,7 @@ pub(super) fn give_retained(
         !queue.is_filled()
     };
     let Step { mut walk, query, unreadable_count } =
-        continue_walk(room, previous_walk, (&loaded, max_bytes), &mut give, shared);
+        continue_walk(room, previous_walk, (loaded, max_bytes), &mut give, shared);
     if unreadable_count > 0 {
         push_gap(room, unreadable_count, queue);
     }
@@ -126,16 +95,12 @@ pub(super) fn give_retained(
         let unknown_count = 0;
         push_gap(room, unknown_count, queue);
     }
-    match query {
-        Some(query) if !feed.is_waiting_for_page => {
-            feed.is_waiting_for_page = true;
-            shed.queries.push((room.clone(), query, reader));
-        }
-        None if walk.bookmark.is_some() && !loaded.is_empty() => shed.loaded.push((reader, loaded)),
-        _ => {}
-    }
     feed.on_walked(walk, queue);
-    walk.bookmark.is_none()
+    match query {
+        Some(query) => Walked::ToShed(query),
+        None if walk.bookmark.is_some() => Walked::Part,
+        None => Walked::All,
+    }
 }
 
 /// Notifies a reader that it does not get `count` retained values.
@@ -270,9 +235,7 @@ fn continue_walk(
                 return Step { walk, query, unreadable_count };
             };
             unreadable_count += u32::from(entry.is_shed());
-            let private_rooms = &shared.membership.privacy().private_rooms;
-            if let Some(mut batch) = decode_batch(private_rooms, room, &entry, Origin::Earlier) {
-                present(room, &mut batch, shared);
+            if let Some(mut batch) = presented_batch(room, &entry, Origin::Earlier, shared) {
                 if let Some(Content::Data(data)) = batch.message.as_mut().map(|message| &mut message.content)
                 {
                     data.is_retained = true;
