@@ -1,22 +1,15 @@
-//! Adds batches to the log that gossip has not delivered directly: messages from a neighbour's history, and
-//! the [replacements](crate::base::model::links) of edited or deleted messages. The code that validates
-//! received messages is the main caller.
-//!
-//! The ledger keeps the number of a message that is replaced. So an outdated version is never mistaken for a
-//! new message. The history keeps that version's ID, so a neighbour that compares its history with this one
-//! by time sends the version only once.
-
-use std::time::Duration;
+//! Adds the messages to the log that gossip has not delivered directly: those from a neighbour's history, and
+//! the [replacements](crate::base::model::links) of edited or deleted messages.
 
 use libp2p::PeerId;
 
-use super::{Context, shared::Shared};
+use super::{Context, clocks::Clocks, room_log::LoggedRoom, shared::Shared};
 use crate::{
     base::{
         logs,
         metrics::Recall,
         model::{
-            Room, Timestamp,
+            Room,
             batch::{Batch, Origin},
             dating::Steady,
         },
@@ -43,34 +36,22 @@ pub(super) struct Fetch {
     pub(super) was_live: bool,
 }
 
-/// Stores a valid fetched message, and gives its batch to the ordering stage, which holds a message until its
-/// author's earlier messages have arrived. Returns whether the message is new.
+/// Stores a valid fetched message, and passes it on to be put in order. Returns whether it is new.
 pub(super) fn accept_recovered(
     room: &Room,
     mut batch: Batch,
     entry: Entry,
-    Fetch { exchange_duration, is_from_author, was_live }: Fetch,
+    fetch: Fetch,
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) -> bool {
     let Some(state) = shared.log.logged(room) else { return false };
     let since_join = shared.clocks.now() - state.joined_at;
-    let now = shared.clocks.time();
     let bytes = entry.size();
-    // Run 0 means that the message has no number, so the ledger cannot tell whether it was delivered.
-    let was_shown = batch.place.run == 0 && batch.time >= now.back(since_join) && was_live;
-    // A message is young if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The
-    // second limit does not apply to a series.
-    let max_young_age = if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
-    let is_young = |extra_age: Steady| batch.written.age(shared.clocks.steady() + extra_age) <= max_young_age;
-    // A young message is delivered like a live one (`Origin::Recovered`), and not as history. A neighbour
-    // could claim any age for a replay, so the age needs support. Either the author's timestamp fits this
-    // node's clock. Or the age is exact, and the author itself has sent the message or one of its live
-    // batches confirms the age (`vouches_for`).
-    let is_young_by_timestamp = is_young(0) && is_only_late(&batch, since_join, now, shared);
-    let is_age_supported = || is_from_author || state.order.vouches_for(&batch);
-    let is_young_by_age = || batch.written.is_exact && is_young(exchange_duration) && is_age_supported();
-    if is_young_by_timestamp || is_young_by_age() {
+    // Without a number (run 0), only the record of gossip shows that readers have had the message.
+    let was_shown =
+        batch.place.run == 0 && batch.time >= shared.clocks.time().back(since_join) && fetch.was_live;
+    if is_only_late(&batch, fetch, state, &shared.clocks) {
         batch.origin = Origin::Recovered;
     }
     let is_stored = shared.log.store_batch(room, &batch, entry, &shared.clocks);
@@ -85,6 +66,38 @@ pub(super) fn accept_recovered(
     is_stored
 }
 
+/// Whether a fetched message is delivered like a live one, and not as history.
+///
+/// It must have been written since this node joined and, unless it is of a series, within [`HISTORY_YOUNG`].
+/// A neighbour could claim any age for a replay, so one of three witnesses has to agree with that age:
+///
+/// | Witness | Condition |
+/// |---|---|
+/// | The message's signed time | It lies in the same period by this node's clock |
+/// | The author | It is that neighbour, and the age is exact |
+/// | A live message of the author | Its timestamp fits the age, and the age is exact |
+fn is_only_late(batch: &Batch, fetch: Fetch, state: &LoggedRoom, clocks: &Clocks) -> bool {
+    let since_join = clocks.now() - state.joined_at;
+    let max_age = if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
+    if batch.written.age(clocks.steady()) > max_age {
+        return false;
+    }
+    let now = clocks.time();
+    let mut earliest = now.back(max_age);
+    // A clock that was taken from a peer may be behind, and readers may have had the message before a restart.
+    if clocks.hybrid().is_borrowed() && !batch.is_of_series() {
+        earliest = earliest.max(now.back(since_join).ahead(BORROWED_TIME_LAG));
+    }
+    if (earliest.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead)) {
+        return true;
+    }
+    // The report of the age may have travelled for as long as the exchange has taken.
+    let oldest_age = batch.written.age(clocks.steady() + fetch.exchange_duration);
+    batch.written.is_exact
+        && oldest_age <= max_age
+        && (fetch.is_from_author || state.order.vouches_for(batch))
+}
+
 /// Applies the replacements that a valid correction carries.
 pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Shared, cx: &mut Context<'_>) {
     for data in header.replacements() {
@@ -95,6 +108,8 @@ pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Sha
 /// Validates and applies a version of a message. Returns `None` if the version is ignored. An invalid version
 /// is no error, because members pass a correction on whatever it carries. Without a `supplier` that vouches
 /// for the version, a borrowed key does not open it.
+///
+/// A replaced version keeps its number and its ID in the log, so it is neither fetched nor delivered again.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
@@ -144,24 +159,4 @@ pub(super) fn accept_version(
         accept_recovered(room, batch, entry, Fetch::default(), shared, cx);
     }
     Some(())
-}
-
-/// Whether a batch is merely late: its time shows that it was written a moment ago, and after this node
-/// joined. For a series, any time since the join counts. `since_join` is how long this node has been in the
-/// room.
-fn is_only_late(batch: &Batch, since_join: Duration, now: Timestamp, shared: &Shared) -> bool {
-    let since = if batch.is_of_series() {
-        now.back(since_join)
-    } else {
-        now.back(HISTORY_YOUNG).max(latest_join_time(since_join, shared))
-    };
-    (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead))
-}
-
-/// Returns the latest timestamp at which this node may have joined a room that it has been in for
-/// `since_join`. The node may have shown earlier messages before its restart.
-fn latest_join_time(since_join: Duration, shared: &Shared) -> Timestamp {
-    // A node that has taken its time from a peer may be a little behind.
-    let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
-    shared.clocks.time().back(since_join).ahead(lag)
 }
