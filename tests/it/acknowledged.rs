@@ -71,6 +71,18 @@ fn a_reader_that_leaves_at_once_has_confirmed_its_line() {
 }
 
 #[test]
+fn a_keeper_confirms_the_message_of_a_node_that_only_sends() {
+    let mut ada = Node::start("home", &[]);
+    ada.invitation("den");
+    let invitation = ada.done("invite", &[("room", "den"), ("role", "keeper")]);
+    let mut keeper = Node::beside(&ada, "keeper", &["--room", invitation.text("invitation")]);
+    assert_eq!(finish(&ada.dir, &["pub", "den", "as a member"]).code, Some(0));
+    ada.done("leave", &[("room", "den")]);
+    assert_eq!(finish(&ada.dir, &["pub", "den", "as a visitor"]).code, Some(0));
+    assert_eq!(keeper.done("status", &[]).list("histories")[0].number("messages"), 2.0);
+}
+
+#[test]
 fn a_line_that_only_a_socket_has_taken_is_not_confirmed() {
     in_virtual_time(|| {
         let mut collector = Node::start("collector", &["--room", "den"]);

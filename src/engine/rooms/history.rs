@@ -5,7 +5,8 @@
 //! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
 //!   files that preceded the database.
 //! - On the network, `service` and `schedule` start an exchange, in which two neighbours compare their
-//!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
+//!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream, and `receipt` says
+//!   what the peer has afterwards.
 
 pub(crate) mod archive;
 #[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]
@@ -24,6 +25,7 @@ pub(crate) mod log;
 pub(crate) mod numbers;
 mod pass;
 pub(crate) mod query;
+pub(crate) mod receipt;
 pub(crate) mod record;
 mod rivals;
 pub(crate) mod run_order;

@@ -336,7 +336,9 @@ impl Rooms {
             self.route(cx);
         }
         self.confirmations.on_progress(&ended, &self.sending, &self.shared);
-        self.confirmations.acknowledge_by_exchange(&ended, &mut self.shared, cx);
+        self.confirmations.apply_receipt(&ended, &self.shared, cx.mesh);
+        // This node's acknowledgement of the peer's messages may have been lost.
+        self.shared.acknowledge(&ended.room, &ended.peer, cx.mesh);
         for keys in ended.lent_keys.iter() {
             self.shared.membership.privacy_mut().private_rooms.borrow_keys(&ended.room, keys);
         }
@@ -354,9 +356,8 @@ impl Rooms {
 
     /// Completes an exchange whose envelopes have all been validated.
     fn on_validated(&mut self, fetched: &Fetched) {
-        if let Some(has_sent_all_wanted) = self.recovery.on_validated(fetched, &mut self.shared) {
-            self.sending.apply_exchange_as_receipt(&fetched.ended, has_sent_all_wanted, &self.shared);
-        }
+        self.recovery.on_validated(fetched, &mut self.shared);
+        self.sending.apply_receipt(&fetched.ended, &self.shared);
     }
 
     /// Serves a request for data of the log from the task of an exchange.

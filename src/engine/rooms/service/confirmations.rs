@@ -7,7 +7,7 @@
 
 mod handover;
 
-use std::time::Instant;
+use std::{task::Poll, time::Instant};
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -24,6 +24,7 @@ use crate::{
             limits,
         },
     },
+    net::gossip::Router,
 };
 
 /// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.
@@ -32,10 +33,6 @@ const LAGGING_NEIGHBOURS: usize = 16;
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends, so that nobody can fetch its messages once it has
-    /// left. They move to `confirmations` once a member that stays in the room or reads there has the
-    /// messages.
-    handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`LAGGING_NEIGHBOURS`] for each joined room.
     lagging: Vec<Lagging>,
@@ -44,8 +41,10 @@ pub(super) struct Confirmations {
 /// A client that waits until the neighbours have its messages.
 struct Confirmation {
     room: Room,
-    /// The number of the client's first message in this node's run.
-    first_message: u32,
+    /// The numbers of the client's messages.
+    span: Span,
+    /// At a node that only sends: the wait for a receiver, which precedes that for the lagging neighbours.
+    handover: Option<Handover>,
     answer: Sender<Result<Answer, Refusal>>,
     /// When the client gets its answer at the latest.
     deadline: Instant,
@@ -87,26 +86,16 @@ impl Confirmations {
         sending: &Sending,
         shared: &Shared,
     ) {
-        match shared.membership.resolve_room(room) {
-            Ok(room) => {
-                let next_number = sending.next_place(&room);
-                let first_message = next_number.number.saturating_sub(count);
-                let deadline = shared.clocks.now() + DELIVERY;
-                let confirmation = Confirmation { room, first_message, answer, deadline };
-                if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
-                {
-                    let span = Span {
-                        first: next_number.before(count),
-                        messages: next_number.number - first_message,
-                    };
-                    self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
-                } else {
-                    self.confirmations.push(confirmation);
-                }
-            }
-            // The client may be gone, which `reply` ignores.
-            Err(refusal) => reply(&answer, Err(refusal)),
-        }
+        let room = match shared.membership.resolve_room(room) {
+            Ok(room) => room,
+            Err(refusal) => return reply(&answer, Err(refusal)),
+        };
+        let now = shared.clocks.now();
+        let next = sending.next_place(&room);
+        let span = Span { first: next.before(count), messages: count.min(next.number) };
+        let sends_only = shared.membership.visits().sends_only(&room) && !shared.membership.is_plain();
+        let handover = sends_only.then(|| Handover::new(span, now));
+        self.confirmations.push(Confirmation { room, span, handover, answer, deadline: now + DELIVERY });
     }
 
     /// Marks a peer as lagging in all rooms where it receives, because gossipsub has dropped its queue.
@@ -174,10 +163,26 @@ impl Confirmations {
         self.lagging.retain(|lagging| lagging.room != *room);
     }
 
-    /// Schedules exchanges with the lagging neighbours that read again, and answers the clients whose result
-    /// is known.
+    /// Lets the handovers count an exchange that this node has begun.
+    pub(super) fn apply_receipt(&mut self, ended: &Ended, shared: &Shared, mesh: &mut Router) {
+        for Confirmation { room, span, handover, .. } in &mut self.confirmations {
+            if let Some(handover) = handover
+                && *room == ended.room
+                && ended.sweep.is_some()
+            {
+                handover.apply_receipt(ended, *span, shared, mesh);
+            }
+        }
+    }
+
+    /// Tells the neighbours which rooms this node is in only to send, schedules exchanges with the lagging
+    /// neighbours that read again, and answers the clients whose result is known.
     pub(super) fn poll(&mut self, sending: &Sending, shared: &mut Shared, cx: &mut Context<'_>) {
-        self.poll_acknowledgements(shared, cx);
+        for (room, state) in shared.membership.joined().iter() {
+            if let Some(topic) = state.topic() {
+                cx.mesh.set_sends_only(topic, shared.membership.visits().sends_only(room));
+            }
+        }
         let now = shared.clocks.now();
         for lagging in &mut self.lagging {
             let room = &lagging.room;
@@ -193,44 +198,55 @@ impl Confirmations {
                 }
                 shared.exchanges.sweep(room, peer, now, sweep);
             } else if matches!(lagging.state, State::Behind(_))
-                && self.confirmations.iter().any(|confirmation| confirmation.room == *room)
+                && self.confirmations.iter().any(|client| client.room == *room && client.handover.is_none())
                 && shared.membership.members(room).is_some_and(|members| members.is_neighbour(&peer))
             {
                 shared.exchanges.sweep(room, peer, now + HISTORY_DELAY, sweep);
             }
         }
-        for confirmation in std::mem::take(&mut self.confirmations) {
-            match self.verdict(&confirmation, cx.mesh.has_own_unsent(), shared) {
-                Some(verdict) => reply(&confirmation.answer, verdict),
-                None => self.confirmations.push(confirmation),
+        self.confirmations.retain_mut(|confirmation| {
+            if let Some(handover) = &mut confirmation.handover {
+                match handover.poll(&confirmation.room, confirmation.span, shared, cx.mesh) {
+                    Poll::Pending => return true,
+                    Poll::Ready(Ok(())) => confirmation.handover = None,
+                    Poll::Ready(Err(refusal)) => {
+                        reply(&confirmation.answer, Err(refusal));
+                        return false;
+                    }
+                }
             }
-        }
+            let has_unsent = cx.mesh.has_own_unsent();
+            let Some(verdict) = confirmation.verdict(&self.lagging, has_unsent, shared) else { return true };
+            reply(&confirmation.answer, verdict);
+            false
+        });
     }
 
     /// Returns when [`Self::poll`] has something to do. Waiting clients need a timer, since no event reports
     /// that a send queue has emptied.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
-        (!self.confirmations.is_empty() || !self.handovers.is_empty())
-            .then_some(shared.clocks.now() + DELIVERY_LOOK)
+        (!self.confirmations.is_empty()).then_some(shared.clocks.now() + DELIVERY_LOOK)
     }
+}
 
+impl Confirmation {
     /// Returns the answer for a waiting client, or `None` if it is too early to know. `has_unsent` is set
     /// while gossip still has messages of this node to send.
     fn verdict(
         &self,
-        confirmation: &Confirmation,
+        lagging: &[Lagging],
         has_unsent: bool,
         shared: &Shared,
     ) -> Option<Result<Answer, Refusal>> {
-        let Confirmation { room, first_message, deadline, .. } = confirmation;
+        let Confirmation { room, span, deadline, .. } = self;
         let now = shared.clocks.now();
         let is_late = now >= *deadline;
         // Success, unless a lagging neighbour turns it into a failure or postpones it.
         let mut verdict = (is_late || !has_unsent).then_some(Ok(Answer::Done));
-        for lagging in self.lagging.iter().filter(|lagging| lagging.room == *room) {
+        for lagging in lagging.iter().filter(|lagging| lagging.room == *room) {
             let why = match lagging.state {
                 // Whatever the neighbour lacks comes before this client's messages.
-                State::Behind(end) | State::Passed { gap_end: end } if end <= *first_message => continue,
+                State::Behind(end) | State::Passed { gap_end: end } if end <= span.first.number => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || now >= lagging.last_progress_at + limits::CONFIRM_PATIENCE => {
                     // The history may have dropped messages for lack of space. The neighbour waits longer

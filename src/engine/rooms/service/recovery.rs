@@ -437,16 +437,16 @@ impl Recovery {
     }
 
     /// Continues the sweep after a validated exchange. If the exchange brought new messages, also compares
-    /// with the other neighbours, which may lack them too. Returns whether the neighbour was sent all that it
-    /// wants, or `None` if the room was left.
-    pub(super) fn on_validated(&mut self, fetched: &Fetched, shared: &mut Shared) -> Option<bool> {
+    /// with the other neighbours, which may lack them too. Returns `None` if the room was left.
+    pub(super) fn on_validated(&mut self, fetched: &Fetched, shared: &mut Shared) -> Option<()> {
         let &Fetched { ref ended, latest, has_news, is_spreading, .. } = fetched;
         let room = &ended.room;
         let now = shared.clocks.now();
         // If the exchange brought nothing new, the next one can continue after its latest timestamp.
         let latest_old = (!has_news).then_some(latest);
         let members = shared.membership.members(room)?;
-        let has_sent_all_wanted = shared.log.record_exchange(ended, latest_old, &shared.clocks);
+        shared.log.record_checkpoint(ended, latest_old);
+        shared.log.apply_receipt(ended, &shared.clocks);
         let is_sweep_finished = shared.exchanges.schedule.on_ended(ended, latest_old, now);
         shared.log.with_ordering_stage(
             room,
@@ -473,7 +473,7 @@ impl Recovery {
                 shared.exchanges.sweep(room, *neighbour, at + delay(), sweep);
             }
         }
-        Some(has_sent_all_wanted)
+        Some(())
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) struct LoggedRoom {
     /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound_at: Instant,
     /// When this node last queued a message: accepted a message of its own that no neighbour got.
-    last_queued_at: Instant,
+    pub(super) last_queued_at: Instant,
     /// The latest clients that have queued messages, until a member has fetched those.
     pub(super) inputs: Inputs,
     /// The timestamp of the oldest signed message in the room's outbox.
@@ -277,19 +277,10 @@ impl RoomLog {
         self.parked_ledgers().filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
-    /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
-    /// has the queued messages. Returns whether the neighbour was sent all that it wants.
-    ///
-    /// `latest_old` is the latest timestamp in an exchange that brought nothing new, and otherwise `None`.
-    pub(crate) fn record_exchange(
-        &mut self,
-        ended: &Ended,
-        latest_old: Option<Timestamp>,
-        clocks: &Clocks,
-    ) -> bool {
-        let is_readable = self.store().is_none_or(|store| !store.archive.was_unreachable);
-        let has_compared_queue = ended.by_numbers.is_some() || self.has_compared_queue(ended);
-        let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
+    /// Records how far an exchange has read a neighbour's ledger. `latest_old` is the latest timestamp in an
+    /// exchange that brought nothing new, and otherwise `None`.
+    pub(crate) fn record_checkpoint(&mut self, ended: &Ended, latest_old: Option<Timestamp>) {
+        let Some(state) = self.rooms.get_mut(&ended.room) else { return };
         let ledger = &mut state.order.ledger;
         // `None` if the two sides have compared their histories by time only, and not by the messages'
         // numbers.
@@ -309,30 +300,6 @@ impl RoomLog {
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
             None => {}
         }
-        // If this node has sent as much as one exchange allows, the peer may still lack messages.
-        let is_cut_short =
-            ended.has_reached_send_limit || ended.sweep.is_some_and(|sweep| sweep.only_fetches);
-        let has_sent_all_wanted = match outcome {
-            Some(outcome) => outcome.has_sent_all_wanted,
-            None => ended.until == Timestamp::END && !is_cut_short,
-        };
-        // Queued messages are safe once a peer that stays has them. A peer that wants retained values stays,
-        // since visitors want none. So does a keeper, which stores the room without reading it.
-        let is_peer_staying = ended.wants_retained || ended.window.terms.is_some_and(|terms| terms.is_keeper);
-        let has_sent_history = ended.result.is_ok() && has_sent_all_wanted && is_readable;
-        let covers_queue = has_compared_queue && ended.began >= state.last_queued_at;
-        if ledger.queued > 0 && has_sent_history && covers_queue && is_peer_staying {
-            ledger.queued = 0;
-            state.inputs = Inputs::default();
-            ledger.queued_since = None;
-            self.history.on_queue_delivered(&ended.room);
-            self.mark_ledger_changed(&ended.room, clocks.now());
-        }
-        // A keeper passes messages on only while they are young, so this node still keeps them for a member.
-        if has_sent_history && ended.wants_retained {
-            self.on_delivered(ended, clocks);
-        }
-        has_sent_all_wanted
     }
 
     /// Requests a search for stray edits of a message that this node has deleted. `time_ms` is the time shown

@@ -1,7 +1,7 @@
 //! Keeps the record of each room's [`Undelivered`] messages up to date: it decides which of this node's
 //! messages wait for a receiver, and when they count as delivered.
 
-use super::RoomLog;
+use super::{RoomLog, queue::Inputs};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -17,6 +17,7 @@ use crate::{
             history::{
                 Entry,
                 ledger::{Ledger, undelivered::Undelivered},
+                receipt::Receipt,
                 service::Ended,
             },
             service::{clocks::Clocks, membership::Membership},
@@ -68,24 +69,32 @@ impl RoomLog {
         }
     }
 
-    /// Records that an exchange has given a member which stays in the room all the messages that it wants.
-    pub(super) fn on_delivered(&mut self, ended: &Ended, clocks: &Clocks) {
-        let age_limit_ms = millis(self.keep().age);
-        let now = clocks.steady();
-        let began = now - millis(clocks.now().saturating_duration_since(ended.began));
-        let Some(ledger) = self.ledger_mut(&ended.room) else { return };
-        ledger.undelivered.has_met_member = true;
-        if !ended.window.has_disk_failed && ledger.undelivered.on_delivered(began, now, age_limit_ms) {
-            ledger.has_unsaved_deliveries = true;
+    /// Clears the queue if an exchange has given it to a member or a keeper. Only a member also ends the
+    /// exemption from expiry, since a keeper passes messages on only while they are young.
+    pub(crate) fn apply_receipt(&mut self, ended: &Ended, clocks: &Clocks) {
+        let Some(receipt @ (Receipt::Member | Receipt::Keeper)) = ended.receipt() else { return };
+        if self.store().is_some_and(|store| store.archive.was_unreachable) {
+            return;
         }
-    }
-
-    /// Whether an exchange by time has covered all queued messages of its room.
-    pub(super) fn has_compared_queue(&self, ended: &Ended) -> bool {
-        let Some(ledger) = self.ledger_of(&ended.room) else { return false };
-        ended
-            .compared_since
-            .is_some_and(|since| Timestamp::from_ms(ledger.undelivered.first_queued_ms) >= since)
+        let age_limit_ms = millis(self.keep().age);
+        let Some(state) = self.rooms.get_mut(&ended.room) else { return };
+        let ledger = &mut state.order.ledger;
+        if receipt == Receipt::Member {
+            let now = clocks.steady();
+            let began = now - millis(clocks.now().saturating_duration_since(ended.began));
+            ledger.undelivered.has_met_member = true;
+            if !ended.window.has_disk_failed && ledger.undelivered.on_delivered(began, now, age_limit_ms) {
+                ledger.has_unsaved_deliveries = true;
+            }
+        }
+        let first_queued = Timestamp::from_ms(ledger.undelivered.first_queued_ms);
+        if ledger.queued > 0 && ended.covers(first_queued) && ended.began >= state.last_queued_at {
+            ledger.queued = 0;
+            ledger.queued_since = None;
+            state.inputs = Inputs::default();
+            self.history.on_queue_delivered(&ended.room);
+            self.mark_ledger_changed(&ended.room, clocks.now());
+        }
     }
 
     /// Returns the timestamp from which on this node compares a room's messages by time. That is the beginning of

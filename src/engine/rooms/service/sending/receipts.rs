@@ -9,8 +9,6 @@
 //! A message that has left this node is never signed again, since a member that is offline may have it. It
 //! waits for a neighbour that can accept it.
 
-use std::io::ErrorKind;
-
 use libp2p::PeerId;
 
 use super::{Sending, dispatch::finish_message};
@@ -19,7 +17,7 @@ use crate::{
     engine::{
         api::{EventBus, OutboxState},
         rooms::{
-            history::{exchange::Ended, numbers, sweep::Sweep},
+            history::{exchange::Ended, numbers, receipt::Receipt, sweep::Sweep},
             outbox::{Outbox, Sent, limits},
             service::shared::Shared,
         },
@@ -98,18 +96,11 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox messages are delivered. `has_sent_all_wanted` is
-    /// set if this node has sent the neighbour all that it wants.
-    pub(crate) fn apply_exchange_as_receipt(
-        &mut self,
-        ended: &Ended,
-        has_sent_all_wanted: bool,
-        shared: &Shared,
-    ) -> Option<()> {
+    /// Works out from a finished exchange which outbox messages are delivered.
+    pub(crate) fn apply_receipt(&mut self, ended: &Ended, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
-        // The terms come from the neighbour's greeting, and say which messages it keeps.
-        let terms = ended.window.terms;
+        let state = shared.membership.joined().get(room)?;
         let queue = outbox
             .queues
             .iter_mut()
@@ -121,21 +112,15 @@ impl Sending {
             // A neighbour answers at last, and may have just got the messages.
             queue.ask_soon(shared.clocks.now());
         }
-        let state = shared.membership.joined().get(room)?;
         // Only an exchange that this node began has a `sweep`.
         if ended.sweep.is_none() || state.is_sender(&ended.peer) {
             return None;
         }
-        // A neighbour without a history refuses the exchange. But it has then read the request, which was
-        // sent after the message, and so it has got the message too.
-        let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
-            && state.members().is_neighbour(&ended.peer);
-        // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
-        let is_peer_staying = ended.wants_retained || terms.is_none_or(|terms| terms.is_keeper);
-        let has_compared_all = ended.result.is_ok() && has_sent_all_wanted && is_peer_staying;
-        if !has_no_history && !has_compared_all {
-            return None;
-        }
+        let has_no_history = match ended.receipt()? {
+            Receipt::Member | Receipt::Keeper | Receipt::Page => false,
+            Receipt::NoHistory if state.members().is_neighbour(&ended.peer) => true,
+            Receipt::NoHistory | Receipt::Busy => return None,
+        };
         let history = shared.log.history();
         apply_findings(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
@@ -152,7 +137,7 @@ impl Sending {
                 // Such a neighbour confirms messages in `confirm_listed_messages` instead.
                 return Finding::Nothing;
             } else {
-                ended.compared_since.is_some_and(|since| sent.time >= since)
+                ended.covers(sent.time)
             };
             if is_covered {
                 Finding::Received
