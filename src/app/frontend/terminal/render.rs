@@ -23,9 +23,7 @@ use crate::{
 pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
     Some(match event {
         _ if style.is_quiet() && is_detail(event, style) => return None,
-        Event::Started(me) if !features::ROOMS.is_built => {
-            format!("* you are {}\n* peer ID {}", me.nick, me.peer)
-        }
+        Event::Started(me) if !features::ROOMS.is_built => format!("* peer ID {}", me.peer),
         Event::Started(me) => {
             let rooms: Vec<_> = me.rooms.iter().map(|room| style.room(room)).collect();
             let rooms = if rooms.is_empty() { "no room".into() } else { rooms.join(", ") };
