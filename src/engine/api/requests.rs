@@ -147,15 +147,17 @@ impl Requests {
     /// Returns the next request, or `None` if all clients are gone. `is_blocked` says whether a message is
     /// waiting for a slow peer.
     pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Queued> {
-        if !is_blocked && let Some(request) = self.waiting.pop_front() {
+        // The first waiting request may be one that `next_message` has only looked at.
+        if self.waiting.front().is_some_and(|first| !is_blocked || !self.is_affected_by_block(first))
+            && let Some(request) = self.waiting.pop_front()
+        {
             return Some(self.record_sender(request));
         }
         loop {
             let request = self.requests.recv().await.ok()?;
-            let is_affected_by_block = request.client() == self.latest_sender || request.is_message();
             // The requests of one client stay in order.
             let has_earlier_waiting = || self.waiting.iter().any(|other| other.client() == request.client());
-            let must_wait = (is_blocked && is_affected_by_block) || has_earlier_waiting();
+            let must_wait = (is_blocked && self.is_affected_by_block(&request)) || has_earlier_waiting();
             if !must_wait {
                 return Some(self.record_sender(request));
             }
@@ -185,6 +187,11 @@ impl Requests {
                 None
             }
         }
+    }
+
+    /// Whether a request has to wait while a message is blocked.
+    fn is_affected_by_block(&self, request: &Queued) -> bool {
+        request.client() == self.latest_sender || request.is_message()
     }
 
     /// Records the client of a message as the latest sender.
@@ -278,6 +285,16 @@ mod tests {
         }
         drop((ada, bob));
         assert!(block_on(requests.recv(false)).is_none());
+    }
+
+    #[test]
+    fn a_request_that_has_ended_a_batch_does_not_wait_for_that_batch() {
+        let (ada, mut requests) = queue(16);
+        send(&ada, text("1"));
+        send(&ada.clone(), Command::Stats);
+        assert_eq!(next(&mut requests, false).as_deref(), Some("1"));
+        assert!(requests.next_message(&None, SendMode::default()).is_none());
+        assert_eq!(next(&mut requests, true).as_deref(), Some("Stats"));
     }
 
     #[test]
