@@ -1,22 +1,14 @@
 //! The parts of the event bus that serve the MQTT server, which the code also calls the broker.
 //!
-//! Unlike other readers, the broker receives whole envelopes, can read parts of a room's log again, and can
-//! delay the node's shutdown until it has finished.
-
-use std::ops::Range;
-
-use async_channel::Receiver;
+//! Unlike other readers, the broker receives whole envelopes, and can delay the node's shutdown until it has
+//! finished.
 
 use super::{
     Handle,
     event_bus::{EventBus, EventReader},
-    log_page::{LogPage, LogRequest},
     queue::ShutdownWait,
 };
-use crate::base::{
-    model::{Room, leaf::LinkState},
-    task::wake,
-};
+use crate::base::model::{Room, leaf::LinkState};
 
 impl EventBus {
     /// Announces that the node is about to stop. Returns whether the node must wait for a reader. That reader
@@ -31,17 +23,6 @@ impl EventBus {
             }
         });
         must_wait
-    }
-
-    /// Returns the request of [`EventReader::read_log`], if there is one.
-    pub(crate) fn take_log_request(&self) -> Option<LogRequest> {
-        let mut request = None;
-        self.visit_demanding_readers(&mut |reader| {
-            if request.is_none() {
-                request = reader.queue.log_request.take();
-            }
-        });
-        request.map(|request| *request)
     }
 }
 
@@ -58,7 +39,6 @@ impl Handle {
             queue.room = Some(room);
             queue.is_broker = true;
         }
-        self.event_bus.review_readers();
         events
     }
 
@@ -84,15 +64,6 @@ impl EventReader {
     /// room's retained messages may then have changed without an event.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_new_earlier_message)
-    }
-
-    /// Requests a page of a room's log. This replaces any request that the node has not taken yet.
-    pub(crate) fn read_log(&self, room: Room, offsets: Range<u64>) -> Receiver<LogPage> {
-        let (answer, page) = async_channel::bounded(1);
-        let queue = &mut self.0.lock().queue;
-        queue.log_request = Some(Box::new(LogRequest { room, offsets, answer }));
-        wake(&mut queue.log_waker);
-        page
     }
 
     /// Lets the node stop without waiting for this reader.

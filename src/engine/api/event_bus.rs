@@ -40,8 +40,7 @@ pub(crate) struct EventBus(Arc<Mutex<Readers>>);
 #[derive(Default)]
 struct Readers {
     subscribers: Vec<Arc<Mutex<Reader>>>,
-    /// The indices of the subscribers that may want something from the node: the broker, and the readers that
-    /// are behind. Each turn of the node's loop visits only these.
+    /// The indices of the subscribers that are behind. Each turn of the node's loop visits only these.
     demanding: Vec<usize>,
     /// The number of the current round of [`EventBus::catch_up`].
     refill_round: u64,
@@ -204,7 +203,7 @@ impl EventBus {
         }
     }
 
-    /// Waits until [`Self::catch_up`] or [`Self::take_log_request`] has something to do.
+    /// Waits until [`Self::catch_up`] has something to do.
     pub(crate) fn wait_for_demand(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
@@ -213,12 +212,6 @@ impl EventBus {
                 reader.node_waker = can_catch_up.then(|| cx.waker().clone());
                 if can_catch_up && reader.queue.needs_refill() {
                     result = Poll::Ready(());
-                }
-                if reader.queue.is_broker() {
-                    reader.queue.log_waker = Some(cx.waker().clone());
-                    if reader.queue.log_request.is_some() {
-                        result = Poll::Ready(());
-                    }
                 }
             });
             result
@@ -254,8 +247,8 @@ impl EventBus {
         });
     }
 
-    /// Visits the broker and the readers that are behind.
-    pub(super) fn visit_demanding_readers(&self, visit: &mut dyn FnMut(&mut Reader)) {
+    /// Visits the readers that are behind.
+    fn visit_demanding_readers(&self, visit: &mut dyn FnMut(&mut Reader)) {
         let Readers { subscribers, demanding, .. } = &mut *self.0.lock();
         demanding.retain(|index| {
             let Some(shared) = subscribers.get(*index).filter(|shared| Arc::strong_count(shared) > 1) else {
@@ -522,7 +515,7 @@ impl Reader {
     /// Whether the reader may want messages from the history. That changes only while the bus visits the
     /// reader.
     fn is_demanding(&self) -> bool {
-        self.queue.is_broker() || self.feeds.iter().any(|feed| feed.bookmark.is_some())
+        self.feeds.iter().any(|feed| feed.bookmark.is_some())
     }
 
     /// Whether the reader is behind in a room, and neither is paused nor waits for the disk there.

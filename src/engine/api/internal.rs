@@ -3,7 +3,7 @@
 //! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
 //! user input is parsed into such a request, so the node checks no permissions for them.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_channel::Receiver;
 use futures::channel::oneshot;
@@ -11,6 +11,7 @@ use futures::channel::oneshot;
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
+    log_page::LogPage,
     mail::Direct,
     payload::PayloadCommand,
     reply,
@@ -48,6 +49,7 @@ pub(crate) enum InternalRequest {
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
     /// Returns the retained payloads for these hashes of subjects.
     Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
+    LogPage(Room, Range<u64>, Responder<LogPage>),
     Ready(Responder<()>),
     Board(Box<BoardRequest>),
 }
@@ -105,6 +107,7 @@ impl InternalRequest {
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
+            Self::LogPage(.., responder) => responder.send(Err(refusal)),
             // Dropping a responder reports that the node has ended.
             Self::Board(_) => {}
         }
@@ -165,6 +168,11 @@ impl Handle {
     /// Returns the retained payload for each hash of a subject. It is empty if the subject has none.
     pub(crate) async fn payloads(&self, room: Room, subjects: Vec<u64>) -> Result<Vec<Vec<u8>>, Refusal> {
         self.call(|responder| InternalRequest::Payloads(room, subjects, responder)).await
+    }
+
+    /// Reads the beginning of a range of a room's log again, for a session of the MQTT server that is behind.
+    pub(crate) async fn log_page(&self, room: Room, offsets: Range<u64>) -> Result<LogPage, Refusal> {
+        self.call(|responder| InternalRequest::LogPage(room, offsets, responder)).await
     }
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.

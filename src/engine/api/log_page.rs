@@ -2,19 +2,10 @@
 
 use std::ops::Range;
 
-use async_channel::Sender;
-
 use super::WholeEnvelope;
-use crate::base::model::Room;
 
-/// The MQTT server's request for a part of the log that has already been delivered to that server.
-pub(crate) struct LogRequest {
-    pub(crate) room: Room,
-    pub(crate) offsets: Range<u64>,
-    pub(crate) answer: Sender<LogPage>,
-}
-
-/// The answer to a [`LogRequest`].
+/// The result of [`Handle::log_page`](super::Handle::log_page).
+#[derive(Debug)]
 pub(crate) struct LogPage {
     /// The messages at these offsets, each as it was sent.
     pub(crate) envelopes: Vec<WholeEnvelope>,

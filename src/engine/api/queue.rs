@@ -9,7 +9,6 @@ use super::{
     event::WholeEnvelope,
     filter::{Progress, Rejected},
     limits,
-    log_page::LogRequest,
 };
 use crate::{
     base::{
@@ -84,10 +83,6 @@ pub(crate) struct Queue {
     pub(super) shutdown_wait: ShutdownWait,
     /// Whether an earlier message has been appended in `room` since the reader last asked.
     pub(super) has_new_earlier_message: bool,
-    /// The MQTT server's request that the node has yet to take.
-    pub(super) log_request: Option<Box<LogRequest>>,
-    /// Wakes the node for such a request.
-    pub(super) log_waker: Option<Waker>,
     /// If set, the reader wants only the events that pass this filter, and messages only of rooms that it follows.
     pub(super) filter: Option<fn(&Event) -> bool>,
     /// Whether the reader follows a room with a subject filter. It then gets no messages of other rooms.

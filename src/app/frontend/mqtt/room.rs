@@ -56,8 +56,10 @@ pub(super) struct RoomLink {
     mirror: Mirror,
     /// Fetches the retained payloads that the broker has freed to save memory.
     restorer: Restorer,
-    /// The pending read of a log page for a session. It yields `None` if the node has dropped the request.
-    page_request: Option<BoxFuture<'static, Option<LogPage>>>,
+    /// Reads log pages for sessions. It is a separate client, so that its requests do not wait behind an
+    /// envelope.
+    page_client: RoomClient,
+    page_request: Option<Reply<LogPage>>,
     phase: Phase,
     /// The pending request to join or follow the room. Only the latter yields a cursor.
     request: Option<Reply<Option<Cursor>>>,
@@ -86,11 +88,13 @@ impl RoomLink {
     pub(super) fn new(node: Handle, room: Room, wants_late: bool) -> Self {
         let mirror = Mirror::new(node.clone(), room.clone());
         let restorer = Restorer::new(node.clone(), room.clone());
+        let page_client = RoomClient::new(node.clone(), room.clone());
         let faults = node.faults.clone();
         let client = RoomClient::new(node, room);
         RoomLink {
             mirror,
             restorer,
+            page_client,
             page_request: None,
             events: client.envelopes(),
             client,
@@ -240,7 +244,7 @@ impl RoomLink {
                 self.page_request = None;
                 // Any `turn_work` above zero makes the server run another turn.
                 broker.turn_work += 1;
-                if let Some(page) = page {
+                if let Ok(page) = page {
                     broker.on_log_page(&page);
                 }
                 return;
@@ -249,8 +253,9 @@ impl RoomLink {
                 return;
             }
             let Some(offsets) = broker.next_log_request() else { return };
-            let page = self.events.read_log(self.client.room.clone(), offsets);
-            self.page_request = Some(Box::pin(async move { page.recv().await.ok() }));
+            let client = self.page_client.clone();
+            let request = async move { client.handle().log_page(client.room.clone(), offsets).await };
+            self.page_request = Some(Box::pin(request));
         }
     }
 

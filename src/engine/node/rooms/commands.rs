@@ -230,6 +230,9 @@ impl RoomServices {
             InternalRequest::Payloads(room, subjects, responder) if features::MQTT.is_built => {
                 self.rooms.payloads(&room, subjects, responder)
             }
+            InternalRequest::LogPage(room, offsets, responder) if features::MQTT.is_built => {
+                self.rooms.log_page(&room, offsets, responder)
+            }
             InternalRequest::Ready(responder) => {
                 let bootstraps = &node.connections.bootstraps;
                 responder.send(self.readiness.check(node.config, &self.rooms, bootstraps, Instant::now()))
@@ -237,7 +240,7 @@ impl RoomServices {
             InternalRequest::Board(request) => self.on_board_request(*request, node),
             InternalRequest::LargePayload(..) => request.refuse(Refusal::NotBuilt("large values")),
             InternalRequest::Scan(..) => request.refuse(Refusal::NotBuilt(features::HISTORY.noun)),
-            InternalRequest::Retained(..) | InternalRequest::Payloads(..) => {
+            InternalRequest::Retained(..) | InternalRequest::Payloads(..) | InternalRequest::LogPage(..) => {
                 request.refuse(Refusal::NotBuilt(features::MQTT.noun))
             }
             _ => request.refuse(Refusal::NotBuilt(features::REQUESTS.noun)),

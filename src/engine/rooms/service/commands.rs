@@ -1,6 +1,8 @@
 //! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
 //! that owns the state.
 
+use std::ops::Range;
+
 use async_channel::Sender;
 use libp2p::PeerId;
 
@@ -27,6 +29,7 @@ use crate::{
             Answer, Earlier, Paging, Refusal, SendMode, Start, Submission,
             filter::SubjectFilter,
             internal::{Responder, Retained},
+            log_page::LogPage,
             reply,
             revising::ReviseRequest,
             roster::Roster,
@@ -274,6 +277,12 @@ impl Rooms {
     /// Answers with the payloads of the retained values of some subjects, which are given as hashes.
     pub(crate) fn payloads(&mut self, room: &Room, subjects: Vec<u64>, responder: Responder<Vec<Vec<u8>>>) {
         readers::payloads(room.clone(), subjects, responder, &mut self.shared);
+        self.route_answers();
+    }
+
+    /// Answers with the page of a room's log at the beginning of some offsets.
+    pub(crate) fn log_page(&mut self, room: &Room, offsets: Range<u64>, responder: Responder<LogPage>) {
+        readers::read_log_page(room, offsets, responder, &mut self.shared);
         self.route_answers();
     }
 

@@ -12,8 +12,11 @@ mod retained;
 
 use std::time::Instant;
 
-pub(super) use self::retained::{list_retained, payloads, with_envelopes};
 use self::{backlog::Backlog, pages::Page};
+pub(super) use self::{
+    log_pages::read_log_page,
+    retained::{list_retained, payloads, with_envelopes},
+};
 use super::{
     Context,
     presentation::{present, presented_batch},
@@ -21,7 +24,6 @@ use super::{
 };
 use crate::{
     base::{
-        features,
         flat::FlatMap,
         logs,
         model::{
@@ -215,9 +217,6 @@ impl Readers {
             now < *until && (!is_settled || schedule.has_work(room))
         });
         self.feed_readers(shared);
-        if features::MQTT.is_built {
-            log_pages::start_query(shared);
-        }
     }
 
     /// Returns when [`Self::poll`] has something to do, unless a reader wakes the node earlier.

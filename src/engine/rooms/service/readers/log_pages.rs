@@ -3,13 +3,12 @@
 //!
 //! A page has a hole if it covers offsets for which it has no message.
 
+use std::ops::Range;
+
 use crate::{
     base::model::Room,
     engine::{
-        api::{
-            WholeEnvelope,
-            log_page::{LogPage, LogRequest},
-        },
+        api::{WholeEnvelope, internal::Responder, log_page::LogPage},
         rooms::{
             history::{
                 Entry,
@@ -24,20 +23,20 @@ use crate::{
 /// about as much.
 const PAGE_BYTES: usize = 64 * 1024;
 
-/// Starts the query for the page that the server has asked for, if there is one.
-pub(super) fn start_query(shared: &mut Shared) {
-    if let Some(request) = shared.membership.event_bus().take_log_request() {
-        let room = request.room.clone();
-        let query = Query::FromOffset(request.offsets.start);
-        shared
-            .log
-            .query(&room, query, move |_, found, rooms| answer_log_request(&request, &found, &rooms.shared));
-    }
+/// Answers the server with the page at the beginning of the `wanted` offsets.
+pub(crate) fn read_log_page(
+    room: &Room,
+    wanted: Range<u64>,
+    responder: Responder<LogPage>,
+    shared: &mut Shared,
+) {
+    shared.log.query(room, Query::FromOffset(wanted.start), move |room, found, rooms| {
+        responder.send(Ok(page_of(room, wanted, &found, &rooms.shared)))
+    });
 }
 
-/// Answers a request with the entries that its query has found. The page covers at least one offset.
-fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
-    let wanted = &request.offsets;
+/// Builds a page from the entries that its query has found. The page covers at least one offset.
+fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> LogPage {
     let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole: false };
     let mut has_more = found.continues_at.is_some();
     let mut bytes = 0;
@@ -47,7 +46,7 @@ fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
             has_more = offsets.start < wanted.end;
             break;
         }
-        let envelope = decode_envelope(&request.room, entry, shared);
+        let envelope = decode_envelope(room, entry, shared);
         page.has_hole |= offsets.start > page.offsets.end || envelope.is_none();
         page.offsets.end = page.offsets.end.max(offsets.end);
         bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
@@ -59,8 +58,7 @@ fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
         page.offsets.end = wanted.end;
         page.has_hole = true;
     }
-    // The server may have stopped meanwhile.
-    let _ = request.answer.try_send(page);
+    page
 }
 
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
