@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, PeerId};
 use crate::{
     base::{
         faults::FaultList,
-        features,
+        features, logs,
         model::{
             Nick, PeerName,
             dating::Steady,
@@ -42,7 +42,8 @@ pub(crate) const CONTACTS_FILE_BYTES: u64 = 256 * 1024;
 // The largest possible file must fit. As text, an address takes less than three times its binary size. Each
 // contact, former name of a contact, and permission takes a line of less than 300 bytes.
 const _: () = assert!(
-    CONTACTS * CONTACT_ADDRESSES * 3 * ADDRESS_BYTES + (2 * CONTACTS + GRANTS) * 300
+    CONTACTS * CONTACT_ADDRESSES * 3 * ADDRESS_BYTES
+        + (2 * CONTACTS + GRANTS + contacts::EXPIRED_GRANTS) * 300
         < CONTACTS_FILE_BYTES as usize
 );
 
@@ -206,6 +207,7 @@ impl Paired {
 
     /// Removes a contact and its permissions.
     pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
+        logs::access(format_args!("the contact {} is removed", self.list.label(&Grantee::Peer(peer))));
         self.remove_from_list(&peer);
         self.pending_disconnects.push((peer, now + DISCONNECT_DELAY));
         self.withdraw(&Grantee::Peer(peer), &[]);
@@ -253,6 +255,14 @@ impl Paired {
                 return Err(Refusal::Contact("there are too many permissions; withdraw some first".into()));
             }
         }
+        self.list.expired.retain(|(other, permission)| other != to || !permissions.contains(permission));
+        for permission in permissions {
+            self.log(
+                to,
+                permission,
+                if expiry.is_some() { "is granted for a limited time" } else { "is granted" },
+            );
+        }
         self.mark_changed_and_save();
         Ok(())
     }
@@ -275,7 +285,11 @@ impl Paired {
             }
         }
         for grant in &ended {
-            self.withdraw(&grant.to, &[grant.permission]);
+            self.end_grants(
+                &grant.to,
+                &[grant.permission],
+                "is revoked, since it has lost its name in a roster",
+            );
         }
         ended
     }
@@ -300,7 +314,8 @@ impl Paired {
             }
         }
         for grant in &expired {
-            self.withdraw(&grant.to, &[grant.permission]);
+            self.list.add_expired(grant.to.clone(), grant.permission);
+            self.end_grants(&grant.to, &[grant.permission], "has expired");
         }
         if must_save {
             self.save();
@@ -310,14 +325,27 @@ impl Paired {
 
     /// Revokes permissions of a grantee, or all of them if the list is empty.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, permissions: &[Permission]) {
+        self.list.expired.retain(|(other, _)| other != grantee || !permissions.is_empty());
+        self.end_grants(grantee, permissions, "is revoked");
+    }
+
+    /// Removes permissions as [`Self::withdraw`] does. `event` tells the log what has happened to each.
+    fn end_grants(&mut self, grantee: &Grantee, permissions: &[Permission], event: &str) {
         let entry = (grantee.clone(), permissions.to_vec());
         // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
         if self.file.obstacle().is_some() && !self.revoked_while_unreadable.contains(&entry) {
             self.revoked_while_unreadable.push(entry);
         }
         let is_revoked = |permission: &Permission| permissions.is_empty() || permissions.contains(permission);
+        for grant in self.list.grants_to(grantee).filter(|grant| is_revoked(&grant.permission)) {
+            self.log(grantee, &grant.permission, event);
+        }
         self.list.permissions.retain(|grant| grant.to != *grantee || !is_revoked(&grant.permission));
         self.mark_changed_and_save();
+    }
+
+    fn log(&self, grantee: &Grantee, permission: &Permission, event: &str) {
+        logs::access(format_args!("the permission '{permission}' of {} {event}", self.list.label(grantee)));
     }
 
     /// Returns the file, so that a caller can wait until a change is stored.

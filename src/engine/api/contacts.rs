@@ -46,6 +46,8 @@ pub(crate) struct Holder {
     pub(crate) by_name: Vec<String>,
     /// The stored permissions that expire, each with the time that it has left.
     pub(crate) expiring: Vec<(Permission, Duration)>,
+    /// The permissions that have expired.
+    pub(crate) expired: Vec<String>,
     /// The roster names to which the name in the command resolved.
     pub(crate) namings: Vec<Naming>,
     /// The permissions from the command line and the configuration file.

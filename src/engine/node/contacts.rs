@@ -4,11 +4,14 @@
 //! operate this node. [`Contacts`] combines the stored permissions with those of the configuration, and hands
 //! the result to the subsystems that enforce them.
 
+mod overlap;
+
 use std::time::{Duration, Instant, SystemTime};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
 
+use self::overlap::{is_narrower, overlap};
 use super::{behaviour::Behaviour, contact_hooks::ContactHooks, settings};
 use crate::{
     base::{
@@ -155,7 +158,6 @@ impl Contacts {
         }
         let clocks = self.read_clocks(cx, now);
         for Grant { to, permission, .. } in self.paired.review_expiries(clocks, now) {
-            logs::info!("the permission '{permission}' of {to} has expired");
             self.apply(cx);
             if permission == Permission::Files {
                 cx.rooms.cancel_automatic_transfers(&to);
@@ -255,9 +257,6 @@ impl Contacts {
             self.apply(cx);
         }
         for Grant { to, permission, .. } in &revoked {
-            logs::info!(
-                "the permission '{permission}' of {to} is revoked, since it has lost its name in a roster"
-            );
             if *permission == Permission::Files {
                 cx.rooms.cancel_automatic_transfers(to);
             }
@@ -408,10 +407,18 @@ impl Contacts {
         let is_granted = |permission: &Permission| {
             self.paired.list().grants_to(&grantee).any(|grant| grant.permission == *permission)
         };
-        if let Some(permission) = permissions.iter().find(|permission| !is_granted(permission)) {
-            return Err(Refusal::Contact(format!(
-                "'{word}' was not allowed '{permission}'; a permission in the configuration ends when you take it out and reload"
-            )));
+        if let Some(&missing) = permissions.iter().find(|permission| !is_granted(permission)) {
+            let has_expired = self.paired.list().expired.contains(&(grantee.clone(), missing));
+            let remaining = self.remaining_permissions(word, &grantee, &|kept| overlap(kept, missing), cx);
+            let why = if has_expired {
+                format!("the permission '{missing}' of '{word}' has expired already")
+            } else if remaining.is_some() {
+                format!("'{missing}' was not granted by itself")
+            } else {
+                format!("'{word}' was not allowed '{missing}'")
+            };
+            let remaining = remaining.map(|remaining| format!(", and {remaining}")).unwrap_or_default();
+            return Err(Refusal::Contact(format!("nothing was revoked: {why}{remaining}")));
         }
         let had_files = is_granted(&Permission::Files);
         self.paired.withdraw(&grantee, permissions);
@@ -419,16 +426,47 @@ impl Contacts {
             self.apply(cx);
             cx.rooms.cancel_automatic_transfers(&grantee);
         }
-        let is_revoked = |permission: Permission| permissions.is_empty() || permissions.contains(&permission);
-        let mut still_configured = configured_permissions(cx.config, &grantee);
-        still_configured.retain(|permission| permission.parse().is_ok_and(is_revoked));
-        if !still_configured.is_empty() {
-            return Err(Refusal::Contact(format!(
-                "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
-                still_configured.join(", ")
-            )));
+        let defeats = |kept: Permission| {
+            permissions.is_empty()
+                || permissions.iter().any(|revoked| overlap(kept, *revoked) && !is_narrower(kept, *revoked))
+        };
+        match self.remaining_permissions(word, &grantee, &defeats, cx) {
+            Some(remaining) => Err(Refusal::Contact(format!("revoked, but {remaining}"))),
+            None => Ok(grantee),
         }
-        Ok(grantee)
+    }
+
+    /// Describes the permissions for which `is_relevant` holds, and says how to end them. They may be the
+    /// grantee's own or those of its rooms, and stored or configured. `word` is the user's name for the grantee.
+    fn remaining_permissions(
+        &self,
+        word: &str,
+        grantee: &Grantee,
+        is_relevant: &dyn Fn(Permission) -> bool,
+        cx: &Context<'_>,
+    ) -> Option<String> {
+        let mut sentences = Vec::new();
+        for holder in self.holders(Listing::Grantees, cx) {
+            let through = match grantee {
+                _ if holder.grantee == *grantee => String::new(),
+                Grantee::Peer(peer) if cx.rooms.members().includes(&holder.grantee, peer) => {
+                    format!(" as a member of {}", holder.grantee)
+                }
+                _ => continue,
+            };
+            for (mut words, source, advice) in [
+                (holder.permissions, "another permission", "revoke that, and grant only what is needed"),
+                (holder.configured, "the configuration", "take that out of it, and run 'warren reload'"),
+            ] {
+                words.retain(|permission| permission.parse().is_ok_and(is_relevant));
+                if !words.is_empty() {
+                    let words = words.join(", ");
+                    sentences
+                        .push(format!("{source} still allows '{word}' to use {words}{through}; {advice}"));
+                }
+            }
+        }
+        (!sentences.is_empty()).then(|| sentences.join("; "))
     }
 
     /// Resolves a word to a grantee. Also returns the names in rosters through which the word was resolved.
@@ -470,6 +508,9 @@ impl Contacts {
             for grant in &list.permissions {
                 add(&grant.to);
             }
+            for (grantee, _) in &list.expired {
+                add(grantee);
+            }
             for (_, grantee) in &cx.config.tunnels.grants {
                 add(grantee);
             }
@@ -496,10 +537,14 @@ impl Contacts {
             permissions: Vec::new(),
             by_name: Vec::new(),
             expiring: Vec::new(),
+            expired: Vec::new(),
             configured: configured_permissions(cx.config, &grantee),
             namings: Vec::new(),
             warning: None,
         };
+        for (_, permission) in list.expired.iter().filter(|(other, _)| *other == grantee) {
+            holder.expired.push(permission.to_string());
+        }
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {
                 holder.permissions.push(grant.permission.to_string());
@@ -549,13 +594,17 @@ fn report_unusable_permissions(list: &ContactList, faults: &FaultList) {
 /// present.
 fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Vec<FileRule>) {
     let mut tunnels = config.tunnels.clone();
+    tunnels.contacts = list.contacts.iter().map(|contact| (contact.peer, contact.name.clone())).collect();
     let mut file_rules = config.file_rules.clone();
     // The first matching rule applies. Stored permissions are inserted after the automatic rules, those of
     // `--accept-files`, because only these name the directory that the user has chosen.
     let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
     let active = list.permissions.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
-    for Grant { to: grantee, permission, .. } in active {
-        let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
+    let active = active.map(|grant| (&grant.to, &grant.permission, false));
+    let expired = list.expired.iter().map(|(grantee, permission)| (grantee, permission, true));
+    for (grantee, permission, is_expired) in active.chain(expired) {
+        let grants = if is_expired { &mut tunnels.expired } else { &mut tunnels.grants };
+        let mut grant = |service| grants.push((service, grantee.clone()));
         match permission {
             Permission::Port(port) => grant(Service::Port(*port)),
             Permission::Subnet(subnet) => grant(Service::Subnet(*subnet)),
@@ -565,6 +614,7 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
             }
             Permission::Exec if features::EXEC.is_built => grant(Service::Exec),
             Permission::Exec => {}
+            Permission::Files if is_expired => {}
             Permission::Files => {
                 let from = grantee.clone();
                 let most_bytes = limits::FILE_BYTES;

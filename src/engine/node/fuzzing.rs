@@ -17,7 +17,8 @@ pub(crate) fn contacts(input: &[u8]) -> bool {
 pub(crate) fn contact_files() -> Vec<Vec<u8>> {
     let contact = format!("contact pi PEER {} /ip4/192.0.2.1/tcp/1", "A".repeat(43));
     texts(&[&format!(
-        "warren contacts 1\n{contact}\nformer nas PEER\nallow 53/udp PEER\nallow files room family\n"
+        "warren contacts 1\n{contact}\nformer nas PEER\nallow 53/udp PEER\nallow files room family\n\
+         until 0 0 allow 22 PEER\n"
     )])
 }
 

@@ -164,7 +164,7 @@ impl Node {
 
     /// Reports the outcome of a pairing to the log and the frontends.
     fn report_outcome(&mut self, outcome: PairOutcome) {
-        logs::info!("{}", outcome.message.replace('\n', "; "));
+        logs::access(format_args!("{}", outcome.message.replace('\n', "; ")));
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
 

@@ -10,6 +10,7 @@
 //! allow RIGHT GRANTEE
 //! named RIGHT PEER ROOM NAME              valid while the peer has that name; one line for each room that gives it
 //! until END LEFT LINE                     an `allow` or `named` line that expires; see `expiry.rs`
+//! until 0 0 allow RIGHT GRANTEE           a permission that has expired
 //! ```
 
 use std::{fmt, str::FromStr};
@@ -32,6 +33,13 @@ use crate::{
 
 const HEADER: &str = "warren contacts 1\n";
 
+/// The start of the line of a permission that has expired.
+const EXPIRED: &str = "until 0 0 allow ";
+
+/// Maximum number of expired permissions that are remembered. They only explain a refusal, so the oldest one
+/// is forgotten.
+pub(crate) const EXPIRED_GRANTS: usize = 32;
+
 /// The content of the file.
 #[derive(Default)]
 pub(crate) struct ContactList {
@@ -42,6 +50,8 @@ pub(crate) struct ContactList {
     pub(crate) former: Vec<(Nick, PeerId)>,
     /// The permissions, which take at most [`limits::GRANTS`] lines of the file.
     pub(crate) permissions: Vec<Grant>,
+    /// The permissions that have expired, and were neither granted again nor revoked. The oldest is first.
+    pub(crate) expired: Vec<(Grantee, Permission)>,
 }
 
 /// A stored permission.
@@ -142,7 +152,26 @@ impl ContactList {
                 text += &format!("{until}named {permission} {naming}\n");
             }
         }
+        for (to, permission) in &self.expired {
+            text += &format!("{EXPIRED}{permission} {to}\n");
+        }
         text
+    }
+
+    /// Remembers that a permission has expired.
+    pub(crate) fn add_expired(&mut self, grantee: Grantee, permission: Permission) {
+        if self.expired.len() == EXPIRED_GRANTS {
+            self.expired.remove(0);
+        }
+        self.expired.push((grantee, permission));
+    }
+
+    /// Returns a grantee as the log calls it: with its name, if it is a contact.
+    pub(crate) fn label(&self, grantee: &Grantee) -> String {
+        match self.contacts.iter().find(|contact| Grantee::Peer(contact.peer) == *grantee) {
+            Some(contact) => format!("{} ({grantee})", contact.name),
+            None => grantee.to_string(),
+        }
     }
 
     /// Returns how many lines of the file the permissions take.
@@ -179,6 +208,11 @@ impl ContactList {
     fn add_line(&mut self, line: &str) -> Option<()> {
         // A comment needs spaces around its `#`, since a room's name may begin with that character.
         let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
+        if let Some(rest) = line.strip_prefix(EXPIRED) {
+            let (permission, grantee) = rest.split_once(' ')?;
+            self.add_expired(grantee.parse().ok()?, permission.parse().ok()?);
+            return Some(());
+        }
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
         if kind == "until" {
@@ -302,7 +336,7 @@ mod tests {
         let text = format!(
             "{HEADER}contact büro {pi} {secret} /ip4/192.0.2.1/tcp/1\nformer nas {old}\n\
             allow 53/udp {pi}\nallow 192.168.1.9:80 {old}\nallow files room family\n\
-            until 1800000000000 5000 allow 192.168.1.0/24 {pi}\n"
+            until 1800000000000 5000 allow 192.168.1.0/24 {pi}\nuntil 0 0 allow 22 room family\n"
         );
         for (damage, is_damaged) in [
             (String::new(), false),

@@ -42,6 +42,30 @@ impl Subnet {
         network.split('/').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok())
     }
 
+    /// Returns the subnet that has only one port.
+    pub(crate) fn of_port(addr: SocketAddr, is_udp: bool) -> Self {
+        let ip = addr.ip().to_canonical();
+        let protocols = if is_udp { Protocols::Udp } else { Protocols::Tcp };
+        let network = Prefix::of(ip, u8::MAX);
+        Subnet { network, host: Some(ip), first_port: addr.port(), last_port: addr.port(), protocols }
+    }
+
+    /// Whether both subnets cover some port.
+    pub(crate) fn overlaps(&self, other: &Subnet) -> bool {
+        let port = self.first_port.max(other.first_port);
+        (self.network.includes(&other.network) || other.network.includes(&self.network))
+            && [false, true]
+                .into_iter()
+                .any(|is_udp| self.has_port(port, is_udp) && other.has_port(port, is_udp))
+    }
+
+    /// Whether this subnet covers all that `other` does.
+    pub(crate) fn includes(&self, other: &Subnet) -> bool {
+        self.network.includes(&other.network)
+            && (self.first_port <= other.first_port && other.last_port <= self.last_port)
+            && [Protocols::Both, other.protocols].contains(&self.protocols)
+    }
+
     pub(crate) fn network(&self) -> Prefix {
         self.network
     }

@@ -191,6 +191,9 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
             let left = text::rough_time(expiring.number("secondsLeft").unwrap_or_default() as u64);
             line += &format!("; {} expires in {left}", expiring.text("right"));
         }
+        for expired in holder.texts("expired") {
+            line += &format!("; {expired} has expired");
+        }
         line
     })
 }

@@ -26,7 +26,7 @@ pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {
 ///
 /// There are three lists of permissions: `rights` are the stored ones that apply now, `byName` those that are
 /// tied to the peer's name in a roster, and `configured` those from the node's options. `expiring` says how
-/// long the stored ones with an end still last.
+/// long the stored ones with an end still last, and `expired` lists those whose end has come.
 ///
 /// `namings` are the entries of rosters that match the name which the user gave in the command.
 pub(super) fn holder(holder: &Holder) -> String {
@@ -49,6 +49,9 @@ pub(super) fn holder(holder: &Holder) -> String {
                 .line()
         };
         object = object.array("expiring", holder.expiring.iter().map(expiring));
+    }
+    if !holder.expired.is_empty() {
+        object = object.array("expired", holder.expired.iter().map(|permission| string(permission)));
     }
     if !holder.namings.is_empty() {
         object = object.array("namings", holder.namings.iter().map(|naming| string(&naming.to_string())));

@@ -19,7 +19,7 @@ function drawPerson() {
   const { peer, room, isBrowser } = chosen;
   const { peerId } = peer;
   const holder = holders.find((other) => keyOf(other) === keyOf(peer));
-  const { name, rights = [], configured = [], expiring = [] } = holder || {};
+  const { name, rights = [], configured = [], expiring = [], expired = [] } = holder || {};
   const choice = (text, act, className = "") => button(text + keyOf(peer) + room?.name, () => {
     $("person").close();
     return act();
@@ -44,6 +44,7 @@ function drawPerson() {
   list("rights", [
     ...rights.map((right) => el("div.row", el("span.lines", withEnd(right)), app.mayGrant && withdraw(right))),
     ...configured.map((right) => el("div", right, " (by the configuration)")),
+    ...expired.map((right) => el("div", right, " (expired)")),
   ], "Nothing but to write and to offer files.");
   reveal({ holder, allowing: app.mayGrant });
 }
