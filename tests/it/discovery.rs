@@ -97,7 +97,9 @@ mod dht {
 
     use futures::StreamExt;
     use libp2p::{
-        Multiaddr, PeerId, StreamProtocol, Swarm, identify,
+        Multiaddr, PeerId, StreamProtocol, Swarm,
+        core::Endpoint,
+        identify,
         identity::Keypair,
         kad::{
             self, ProviderRecord, RecordKey,
@@ -187,7 +189,16 @@ mod dht {
         swarm
     }
 
-    /// Dials `server`, starts all queries at once, and returns the members found when each has succeeded.
+    /// Whether upstream's Kademlia could dial a peer. It reveals the addresses from an answer only to a dial,
+    /// and only while the query runs.
+    fn has_address(kad: &mut kad::Behaviour<MemoryStore>, peer: PeerId) -> bool {
+        let dial = swarm::ConnectionId::new_unchecked(0);
+        let addrs = kad.handle_pending_outbound_connection(dial, Some(peer), &[], Endpoint::Dialer);
+        !addrs.expect("Kademlia denies no dial").is_empty()
+    }
+
+    /// Dials `server`, starts all queries at once, and waits until each has succeeded. Returns the members that
+    /// `server` has named and that have an address.
     fn ask_upstream(server: &str, queries: &[DhtQuery]) -> Vec<PeerId> {
         use kad::{GetProvidersOk::FoundProviders, QueryResult};
         let executor = smol::LocalExecutor::new();
@@ -218,8 +229,12 @@ mod dht {
                     assert!(stats.num_successes() > 0, "{result:?}");
                     open.retain(|other| *other != id);
                 }
-                if let QueryResult::GetProviders(Ok(FoundProviders { providers, .. })) = result {
-                    found.extend(providers);
+                // The first answer is the server's, since no other node is known before.
+                if let QueryResult::GetProviders(Ok(FoundProviders { providers, .. })) = result
+                    && step.count.get() == 1
+                {
+                    let kad = swarm.behaviour_mut();
+                    found.extend(providers.into_iter().filter(|peer| has_address(kad, *peer)));
                 }
             }
         };
@@ -241,6 +256,8 @@ mod dht {
         queries.push(DhtQuery::Lookup(key("den")));
         let is_ada = |peer: &PeerId| peer.to_string() == ada.peer;
         until("ada is announced", || ask_upstream(&relay.addr, &queries).into_iter().find(is_ada));
+        // Without the other queries, only the provider record can have given the address.
+        assert!(ask_upstream(&relay.addr, &[DhtQuery::Lookup(key("den"))]).iter().any(is_ada));
     }
 
     #[test]
