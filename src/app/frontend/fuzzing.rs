@@ -13,6 +13,7 @@ use super::{
     commands,
     ctl::{cursor_file::CursorFile, escape},
     json::{self, Reading, UpgradeLine},
+    limits::JSON_DEPTH,
     terminal::parse::{self, ParsedLine},
 };
 use crate::{
@@ -20,6 +21,7 @@ use crate::{
         files::os_text,
         model::{Collector, Invitation},
     },
+    engine::api::Command,
     net::fuzzing::{parsed, round_trip, texts, with_file},
 };
 
@@ -69,7 +71,13 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
         let upgrade = UpgradeLine::parse(str::from_utf8(line).ok()?)?.upgrade().ok()?;
         Some(upgrade.object().line().into())
     });
-    let Err(bad) = commands::parse_line(&text) else { return true };
+    let bad = match commands::parse_line(&text) {
+        Ok(parsed) => {
+            check_command(text.trim(), &parsed.command);
+            return true;
+        }
+        Err(bad) => bad,
+    };
     // A refusal is JSON, too.
     let refusal = json::read(&json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message));
     let message = Invitation::hide_secrets(&bad.message);
@@ -77,11 +85,43 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
     is_upgrade
 }
 
+/// Asserts that an accepted line is within the bound on nesting, and means the same command once a client has
+/// written its fields again, as `warren history` does for each page.
+fn check_command(line: &str, command: &Command) {
+    if !line.starts_with('{') {
+        return;
+    }
+    assert!(depth(line) <= JSON_DEPTH, "{} deep", depth(line));
+    let fields = json::read(line);
+    assert!(fields.is_some(), "a command is an object");
+    // A number too large for an `f64` cannot be written.
+    let Some(Ok(written)) = fields.map(|fields| fields.stringify()) else { return };
+    let again = commands::parse_line(&written).ok().map(|parsed| format!("{:?}", parsed.command));
+    assert_eq!(again, Some(format!("{command:?}")), "as {written}");
+}
+
+/// Returns how deeply the brackets of a valid JSON text are nested. It shares no code with the parser's check.
+fn depth(json: &str) -> usize {
+    let json = json.replace(r"\\", "").replace("\\\"", "");
+    let mut depth = 0;
+    let mut deepest = 0;
+    for outside_strings in json.split('"').step_by(2).flat_map(str::chars) {
+        match outside_strings {
+            '[' | '{' => depth += 1,
+            ']' | '}' => depth -= 1,
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
+}
+
 pub(crate) fn json_lines() -> Vec<Vec<u8>> {
     texts(&[
         r#"{"cmd":"send","text":"a\n\u00e9","outbox":true,"replyTimeMs":5,"id":1}"#,
         r#"{"cmd":"search","words":"key mat","limit":5,"before":1e3}"#,
         r#"{"cmd":"edit","match":"key","text":"new","own":[{},null]}"#,
+        r#"{"cmd":"rooms","own":[[[[[[[[[[[[[[["]\"["]]]]]]]]]]]]]]]}"#,
         r#"{"cmd":"rename","peerId":"PEER","name":"ada/phone"}"#,
         r#"{"slash":"/mute bob","room":"den"}"#,
         r#"{"upgrade":"resolve","peer":"pi"}"#,

@@ -15,6 +15,9 @@ use crate::{app::frontend::limits, base::scan, engine::limits::GRANTS};
 /// This bounds the parsing time. A static binary takes some 17 µs to parse a number of 17 digits, four times
 /// that with an exponent, and a router 20 times as long (`cross/build` explains why). A line has room for
 /// 5,000 such numbers.
+///
+/// It also bounds the memory. The largest value is an object with one field, which takes 340 bytes, so a
+/// parsed command has at most 350 kB beside its strings. The node parses one command at a time.
 const COMMAND_VALUES: usize = 1024;
 
 const _: () = assert!(2 * GRANTS < COMMAND_VALUES, "the lists of an upgrade fit");
