@@ -4,7 +4,7 @@
 //! know, so the check has to come before the command.
 
 use crate::{
-    app::frontend::json::{self, Object, Reading},
+    app::frontend::json::Object,
     engine::api::{ClientTask, Command},
 };
 
@@ -23,7 +23,7 @@ pub(super) enum Release {
 
 /// Whether a node's release has to be known before it gets this command.
 pub(super) fn needs_check(command: &Object) -> bool {
-    !json::read(&command.clone().line()).is_some_and(|command| UNCHECKED.contains(&command.text("cmd")))
+    !command.command_name().is_some_and(|name| UNCHECKED.contains(&name))
 }
 
 /// Whether the previous release would get a command wrong. When it leaves a room, it deletes undelivered

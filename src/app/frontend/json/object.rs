@@ -21,6 +21,11 @@ impl Object {
         Self::new().text("cmd", name)
     }
 
+    /// Returns the name that was given to [`Self::command`], or `None` if the object began otherwise.
+    pub(crate) fn command_name(&self) -> Option<&str> {
+        self.0.strip_prefix(r#"{"cmd":""#)?.split('"').next()
+    }
+
     /// Reopens the result of [`Self::line`], to add more fields.
     pub(crate) fn continued(mut line: String) -> Self {
         line.pop();
