@@ -381,13 +381,16 @@ mod tests {
 
     fn joined(names: &[&str], now: Instant) -> Rendezvous {
         let mut rendezvous = Rendezvous::new(0.5);
-        names.iter().for_each(|name| rendezvous.joined(&room(name), RoomKey::new(name), now));
+        for name in names {
+            rendezvous.joined(&room(name), RoomKey::new(name), now);
+        }
         rendezvous
     }
 
     /// Runs every query until `end` as soon as it is due, and returns their times, in seconds from `start`.
     fn run(rendezvous: &mut Rendezvous, start: Instant, end: Duration) -> Vec<(u64, DhtQuery)> {
-        let (mut now, mut done) = (start, Vec::new());
+        let mut now = start;
+        let mut done = Vec::new();
         while let Some(due) = rendezvous.next_due().filter(|due| *due <= start + end) {
             now = now.max(due);
             while let Some(query) = rendezvous.next(now) {
@@ -417,7 +420,8 @@ mod tests {
     #[test]
     fn lookups_are_rare_while_newcomers_find_this_node_at_the_only_relay() {
         for (known_nodes, is_metered, max_delay) in [(1, false, 3600), (2, false, 600), (2, true, 3600)] {
-            let (now, day) = (Instant::now(), Duration::from_secs(24 * 3600));
+            let now = Instant::now();
+            let day = Duration::from_secs(24 * 3600);
             let mut rendezvous = Rendezvous { is_metered, ..joined(&["one"], now) };
             rendezvous.routes(known_nodes, now);
             rendezvous.set_findable(true, now);
@@ -481,7 +485,9 @@ mod tests {
         let first: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(now)).collect();
         assert_eq!(first.len(), 2);
         rendezvous.routes(2, now);
-        first.iter().for_each(|query| rendezvous.done(*query, true, now, 0.0));
+        for query in &first {
+            rendezvous.done(*query, true, now, 0.0);
+        }
         let soon = now + limits::DHT_LOOKUP_FIRST;
         let repeated: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(soon)).collect();
         assert_eq!(repeated, first, "the second node has no record of the room yet");
@@ -511,7 +517,8 @@ mod tests {
 
     #[test]
     fn the_first_announcement_is_followed_by_a_lookup() {
-        let (now, moment) = (Instant::now(), Duration::from_millis(100));
+        let now = Instant::now();
+        let moment = Duration::from_millis(100);
         let mut rendezvous = joined(&["one"], now);
         rendezvous.routes(1, now);
         let lookup = rendezvous.next(now).expect("first");
@@ -551,7 +558,9 @@ mod tests {
 
     #[test]
     fn strain_delays_the_renewals_of_a_satisfied_room_but_not_for_ever() {
-        let (start, den, mut rendezvous) = (Instant::now(), room("den"), Rendezvous::new(0.5));
+        let start = Instant::now();
+        let den = room("den");
+        let mut rendezvous = Rendezvous::new(0.5);
         rendezvous.joined(&den, RoomKey::new("den"), start);
         rendezvous.routes(1, start);
         rendezvous.satisfied(&den, true, start);

@@ -35,7 +35,8 @@ pub fn mail(input: &[u8]) {
         }
         streams.push(bytes);
     }
-    let (mut store, seen) = (Store { local: to, messages: Vec::new() }, &mut Seen::default());
+    let mut store = Store { local: to, messages: Vec::new() };
+    let seen = &mut Seen::default();
     let mut verified = 0;
     for mut stream in streams.iter().map(Vec::as_slice) {
         while let Ok(request) =

@@ -113,8 +113,10 @@ mod tests {
 
     #[test]
     fn each_author_has_a_burst_and_then_its_rate() {
-        let (mut authors, now) = (Authors::new(&[], Some(2)), Instant::now());
-        let (ada, eve) = (PeerId::random(), PeerId::random());
+        let mut authors = Authors::new(&[], Some(2));
+        let now = Instant::now();
+        let ada = PeerId::random();
+        let eve = PeerId::random();
         let mut taken = |author, now| (0..1000).filter(|_| authors.try_charge(author, 1, now)).count();
         let burst = 2 * AUTHOR_BURST_SECONDS as usize;
         assert_eq!((taken(&eve, now), taken(&ada, now)), (burst, burst));
@@ -124,14 +126,18 @@ mod tests {
 
     #[test]
     fn each_message_of_an_envelope_counts() {
-        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let mut authors = Authors::new(&[], Some(1));
+        let eve = PeerId::random();
+        let now = Instant::now();
         let burst = AUTHOR_BURST_SECONDS;
         assert_eq!([burst - 1, 1, 1].map(|count| authors.try_charge(&eve, count, now)), [true, true, false]);
     }
 
     #[test]
     fn batches_above_the_burst_get_the_rate_of_single_messages() {
-        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let mut authors = Authors::new(&[], Some(1));
+        let eve = PeerId::random();
+        let now = Instant::now();
         assert!(
             !authors.try_charge(&eve, 2 * limits::BATCH_MESSAGES as u32, now),
             "no node makes such a batch"
@@ -142,22 +148,30 @@ mod tests {
 
     #[test]
     fn without_a_rate_all_is_taken() {
-        let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
+        let mut authors = Authors::new(&[], None);
+        let eve = PeerId::random();
+        let now = Instant::now();
         assert!((0..10_000).all(|_| authors.try_charge(&eve, 1, now)) && authors.rates.0.is_empty());
     }
 
     #[test]
     fn made_up_authors_do_not_make_a_node_forget_who_sends_most() {
-        let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let mut authors = Authors::new(&[], Some(1));
+        let eve = PeerId::random();
+        let now = Instant::now();
         while authors.try_charge(&eve, 1, now) {}
-        (0..2 * PACED_AUTHORS).for_each(|_| assert!(authors.try_charge(&PeerId::random(), 1, now)));
+        for _ in 0..2 * PACED_AUTHORS {
+            assert!(authors.try_charge(&PeerId::random(), 1, now));
+        }
         assert!(!authors.try_charge(&eve, 1, now));
         assert!(authors.rates.0.len() <= PACED_AUTHORS);
     }
 
     #[test]
     fn messages_from_before_count_by_the_time_that_they_name() {
-        let (authors, ada, epoch) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
+        let authors = Authors::new(&[], Some(1));
+        let ada = PeerId::random();
+        let epoch = Instant::now();
         let noon = 1_790_000_000_000;
         let taken = |interval_ms: u64| {
             let mut rates = AuthorRates::default();
@@ -170,7 +184,8 @@ mod tests {
 
     #[test]
     fn the_log_has_one_line_a_minute() {
-        let (mut authors, now) = (Authors::new(&[], Some(1)), Instant::now());
+        let mut authors = Authors::new(&[], Some(1));
+        let now = Instant::now();
         assert_eq!(authors.count_excess(1, now), Some(1));
         assert!((0..9).all(|_| authors.count_excess(1, now + SECOND).is_none()));
         assert_eq!(authors.count_excess(1, now + AUTHOR_REPORT), Some(10));

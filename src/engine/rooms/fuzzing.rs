@@ -45,7 +45,8 @@ static AUTHOR: LazyLock<Keypair> = LazyLock::new(|| key(1));
 /// # Panics
 /// If an envelope changes when it is sealed again, has more than its bytes, or is held for ever.
 pub(crate) fn envelopes(script: &[u8]) -> bool {
-    let (mut now, mut is_taken) = (Instant::now(), false);
+    let mut now = Instant::now();
+    let mut is_taken = false;
     let mut order = Order::new(0, now);
     for (tag, value) in Fields(script) {
         match value {
@@ -103,7 +104,9 @@ fn check(Envelope { room, nick, time, header, body, .. }: &Envelope, size: usize
 
 /// An envelope of each kind, and all of them with a gap.
 pub(crate) fn samples() -> Vec<Vec<u8>> {
-    let (room, nick, text) = (&parsed("den"), &parsed("ada"), Content::Text("hello".into()));
+    let room = &parsed("den");
+    let nick = &parsed("ada");
+    let text = Content::Text("hello".into());
     let value = Content::Data(Data::new(parsed("a/b"), b"21".to_vec(), false));
     let large =
         Large { size: 1 << 20, hash: [1; 32], media_type: "a/b".into(), name: "c.d".into(), key: None };
@@ -151,7 +154,8 @@ fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
         body: Body::text("hi"),
     };
     let message = MessageRef { id: [7; _], time_ms: time.ms() };
-    let (mut samples, mut draft) = (Vec::new(), Draft::Reply(message));
+    let mut samples = Vec::new();
+    let mut draft = Draft::Reply(message);
     for (number, text) in (20..).zip([Some("ho".into()), None, None]) {
         let mut header = Header::from(SequenceNumber { run: time.bits(), number });
         header.links = draft.encode(time, &header, &seal).unwrap_or_default();

@@ -66,7 +66,7 @@ pub(in crate::app::frontend) struct Held {
     pub(in crate::app::frontend) node: BufReader<UnixStream>,
 }
 
-/// What a search does with the devices that it finds.
+/// The purpose of a search: to claim a device for one job, to hold a board, or to list the devices found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Goal {
     Claim,

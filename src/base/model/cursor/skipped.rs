@@ -146,7 +146,9 @@ mod tests {
     #[test]
     fn late_messages_split_a_range_and_the_text_keeps_it_until_the_authors_next_position() {
         let mut cursor = Cursor::default();
-        [gap(4, 2..5), gap(8, 0..1), gap(4, 5..9)].into_iter().for_each(|range| cursor.skipped.insert(range));
+        for range in [gap(4, 2..5), gap(8, 0..1), gap(4, 5..9)] {
+            cursor.skipped.insert(range);
+        }
         cursor.skipped.remove(behind(4, 5), 2);
         let ranges = |text: String| text.parse::<Cursor>().expect("a cursor").skipped.0;
         assert_eq!(ranges(cursor.to_string()), [gap(4, 2..4), gap(4, 6..9), gap(8, 0..1)]);
@@ -157,8 +159,12 @@ mod tests {
     fn an_author_with_many_gaps_loses_only_its_own_oldest_and_all_stay_within_the_bound() {
         let mut skipped = Skipped::default();
         skipped.insert(gap(8, 0..1));
-        (0..=CURSOR_AUTHOR_RANGES as u32).for_each(|n| skipped.insert(gap(4, 2 * n..2 * n + 1)));
-        (3..2000).for_each(|n| skipped.insert(SkippedRange { is_gap: false, ..gap(4 * n, 0..1) }));
+        for n in 0..=CURSOR_AUTHOR_RANGES as u32 {
+            skipped.insert(gap(4, 2 * n..2 * n + 1));
+        }
+        for n in 3..2000 {
+            skipped.insert(SkippedRange { is_gap: false, ..gap(4 * n, 0..1) });
+        }
         let has = [behind(8, 0), behind(4, 0), behind(4, 2)].map(|end| skipped.find(end).is_some());
         assert_eq!((has, skipped.0.len()), ([true, false, true], limits::CURSOR_RANGES));
     }

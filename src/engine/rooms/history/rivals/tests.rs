@@ -45,7 +45,9 @@ fn write(history: &mut History, time: Timestamp) -> Entry {
 }
 
 fn winner<'a>(history: &mut History, values: impl IntoIterator<Item = &'a Entry>) -> MessageId {
-    values.into_iter().for_each(|value| _ = history.retain(&room(), value.clone()));
+    for value in values {
+        history.retain(&room(), value.clone());
+    }
     history.retained_value(&room(), 1).expect("a value").id
 }
 
@@ -67,7 +69,9 @@ fn members_agree_and_a_value_beats_all_that_its_writer_had_seen() {
         for second in 1..40 {
             let (history, seen) = &mut members[fastrand::usize(..4)];
             history.now = clock(second);
-            if let Some((value, past)) = fastrand::choice(&values).filter(|_| fastrand::bool()) {
+            if let Some((value, past)) = fastrand::choice(&values)
+                && fastrand::bool()
+            {
                 history.retain(&room(), value.clone());
                 *seen |= past;
                 continue;
@@ -116,7 +120,8 @@ fn no_version_and_no_stamp_freezes_a_subject() {
 
 #[test]
 fn a_value_without_a_version_wins_with_the_very_next_stamp() {
-    let (history, stamp) = (&mut member(at(0)), |count| Timestamp::from_bits(at(30).bits() + count));
+    let history = &mut member(at(0));
+    let stamp = |count| Timestamp::from_bits(at(30).bits() + count);
     for count in 0..4 {
         assert_beats(&unversioned(stamp(count + 1)), &write(history, stamp(count)), at(0));
     }
@@ -131,7 +136,8 @@ fn a_version_that_only_the_database_holds_keeps_no_later_value_out() {
 #[test]
 fn a_value_beats_one_without_a_version_that_its_writer_had_seen() {
     for (stamp, skew) in SKEWS.into_iter().flat_map(|stamp| SKEWS.map(|skew| (stamp, skew))) {
-        let (old, history) = (unversioned(at(stamp)), &mut member(at(skew + 30)));
+        let old = unversioned(at(stamp));
+        let history = &mut member(at(skew + 30));
         history.retain(&room(), old.clone());
         assert_beats(&write(history, at(skew + 30)), &old, at(30));
     }
@@ -141,7 +147,9 @@ fn a_value_beats_one_without_a_version_that_its_writer_had_seen() {
 fn what_is_evicted_is_released_and_its_author_may_set_its_clock_back() {
     let history = &mut member(at(0));
     let value = |subject, time| Entry { subject, version: Version(0).next(time), ..unversioned(time) };
-    (1..=300).for_each(|n| _ = history.retain(&room(), value(n, at(YEAR + n as i64))));
+    for n in 1..=300 {
+        history.retain(&room(), value(n, at(YEAR + n as i64)));
+    }
     let released = history.released.iter().map(|(_, subject)| *subject);
     assert!(history.evicted > 0 && released.chain(history.subjects(&room())).eq(1..=300));
     assert!(!history.retain(&room(), value(1, at(YEAR + 1))), "it would be evicted again and again");

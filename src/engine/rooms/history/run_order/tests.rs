@@ -20,7 +20,8 @@ fn sorted<const N: usize>(order: &RunOrder, author: PeerId, mut runs: [u64; N]) 
 
 #[test]
 fn endings_beat_ages_and_ages_beat_ids() {
-    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let mut order = RunOrder::default();
+    let ada = PeerId::random();
     for (run, second) in [(5, 100), (4, 101), (9, 10), (2, 200)] {
         order.note_batch(&batch(ada, run, second, true));
     }
@@ -32,7 +33,8 @@ fn endings_beat_ages_and_ages_beat_ids() {
 
 #[test]
 fn a_run_that_goes_on_passes_one_whose_only_batch_was_long_under_way() {
-    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let mut order = RunOrder::default();
+    let ada = PeerId::random();
     order.note_batch(&batch(ada, 2, 100, true));
     order.note_batch(&batch(ada, 1, 120, true));
     assert!(order.take_has_changed());
@@ -42,7 +44,8 @@ fn a_run_that_goes_on_passes_one_whose_only_batch_was_long_under_way() {
 
 #[test]
 fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
-    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let mut order = RunOrder::default();
+    let ada = PeerId::random();
     let stored = [(3, 20), (7, 10)].map(|(run, second)| {
         order.note_batch(&batch(ada, run, second, true));
         ((author_of(&ada), run), 1000 * second)
@@ -57,7 +60,9 @@ fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
 fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
     let mut order = RunOrder::default();
     for author in (0..40).map(|_| PeerId::random()) {
-        (1..50).for_each(|run| order.note_batch(&batch(author, run, 10 * run.cast_signed(), true)));
+        for run in 1..50 {
+            order.note_batch(&batch(author, run, 10 * run.cast_signed(), true));
+        }
         assert!(order.indices_of(author_of(&author)).len() <= ORDERED_RUNS);
     }
     assert!(order.runs.len() < limits::RUNS && !order.take_has_changed());
@@ -70,7 +75,8 @@ fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
 
 #[test]
 fn with_a_right_clock_a_batch_that_was_long_under_way_keeps_its_place() {
-    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let mut order = RunOrder::default();
+    let ada = PeerId::random();
     let runs = [99_000, 100_000].map(|ms| Timestamp::from_ms(ms).bits());
     for (run, second) in [(runs[1], 100), (runs[0], 120)] {
         let mut batch = batch(ada, run, second, true);

@@ -17,7 +17,8 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     STEPS.take();
     let mut database = open(&dir).0;
     let mut steps = vec![("open".into(), STEPS.take())];
-    let (late, max_bytes) = (message(1, count - 50, 0), 2000);
+    let late = message(1, count - 50, 0);
+    let max_bytes = 2000;
     let messages = |only_chat, since, after| Query::Messages {
         wants: vec![Want { run: late.run(), numbers: 0..u32::MAX, only_chat, since }],
         after,
@@ -69,7 +70,9 @@ fn one_message_writes_few_pages_and_no_change_writes_none() {
     database.tidy_all(1000, None);
     assert_eq!(database.file.wal_bytes(), 0);
     database.file.limit_wal(100 * MB, limits::PAGE_BYTES).expect("the log does not begin anew");
-    (1000..1050).for_each(|number| database.put(&den(), with_run(0, message(0, number, 200))));
+    for number in 1000..1050 {
+        database.put(&den(), with_run(0, message(0, number, 200)));
+    }
     let pages = database.file.wal_bytes() / limits::PAGE_BYTES;
     // The message and its four indexes, the run and its index, the books, and now and then a page that splits.
     assert!((50 * 8..50 * 10).contains(&pages), "{pages}");

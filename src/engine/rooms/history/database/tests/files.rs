@@ -103,8 +103,11 @@ fn any_damage_gives_true_data_or_an_error() {
     let ((_, _, good), mut rng, mut errors) = (stored(), fastrand::Rng::with_seed(5), 0);
     let used: Vec<usize> = (4096..good.len()).filter(|at| good[*at] != 0).collect();
     for _ in 0..100 {
-        let (dir, mut bytes) = (TestDir::new(), good.clone());
-        (0..8).for_each(|_| bytes[used[rng.usize(..used.len())]] = rng.u8(..));
+        let dir = TestDir::new();
+        let mut bytes = good.clone();
+        for _ in 0..8 {
+            bytes[used[rng.usize(..used.len())]] = rng.u8(..);
+        }
         fs::write(dir.0.join(file::NAME), bytes).expect("it writes");
         let result = try_open(&dir, DiskKeep::default()).and_then(|(mut database, _)| {
             for query in [
@@ -141,7 +144,8 @@ fn any_damage_gives_true_data_or_an_error() {
 
 #[test]
 fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
-    let (dir, mut ends) = (TestDir::new(), Vec::new());
+    let dir = TestDir::new();
+    let mut ends = Vec::new();
     let mut database = open(&dir).0;
     for number in 0..5 {
         database.put(&den(), with_run(0, message(0, number, 100)));
@@ -162,16 +166,21 @@ fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
 fn damage_before_the_last_commit_of_the_log_is_reported_once() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
-    (0..9).for_each(|number| database.put(&den(), with_run(0, message(0, number, 100))));
+    for number in 0..9 {
+        database.put(&den(), with_run(0, message(0, number, 100)));
+    }
     let crashed = |dir: &TestDir, flipped: std::ops::Range<usize>| {
-        let (copy, [(_, main), (_, mut wal)]) =
-            (TestDir::new(), contents(dir).try_into().expect("two files"));
-        wal[flipped].iter_mut().for_each(|byte| *byte ^= 1);
+        let copy = TestDir::new();
+        let [(_, main), (_, mut wal)] = contents(dir).try_into().expect("two files");
+        for byte in &mut wal[flipped] {
+            *byte ^= 1;
+        }
         fs::write(copy.0.join("history.db"), main).expect("it writes");
         fs::write(copy.0.join("history.db-wal"), wal).expect("it writes");
         (open(&copy).0, copy)
     };
-    let (frame, end) = (32 + 20 * (24 + 4096), database.file.wal_bytes() as usize);
+    let frame = 32 + 20 * (24 + 4096);
+    let end = database.file.wal_bytes() as usize;
     // Each word of the log's header and of a frame's header, a page, and whole sectors.
     let words = (0..32).chain(frame..frame + 28).step_by(4).map(|at| at + 3..at + 4);
     for flipped in words.chain([0..512, frame..frame + 8192]) {

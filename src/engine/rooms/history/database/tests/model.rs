@@ -22,15 +22,16 @@ fn stamp(nth: u32) -> Timestamp {
 /// The entries are in the order of their stamps and offsets. They are written in any order, and not committed.
 fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, History) {
     let mut history = History::new(Keep { age: Duration::from_secs(3600), bytes: 1 << 30 });
-    let (mut entries, mut numbers, mut offset) = (Vec::new(), [0; 5], 0);
+    let mut entries = Vec::new();
+    let mut numbers = [0; 5];
+    let mut offset = 0;
     for nth in 0..count {
-        let (author, messages) = (rng.u32(..5).min(rng.u32(..5)), rng.u32(1..4));
-        let (plain, class) = (
-            message(author, nth, rng.usize(..300)),
-            [Class::Chat, Class::Data, Class::Deletion][rng.usize(..3)],
-        );
+        let author = rng.u32(..5).min(rng.u32(..5));
+        let messages = rng.u32(1..4);
+        let plain = message(author, nth, rng.usize(..300));
+        let class = [Class::Chat, Class::Data, Class::Deletion][rng.usize(..3)];
         let key = Key { author: &peer(author), time: stamp(nth), id: plain.id, subject: 0, class };
-        let data = plain.data.filter(|_| rng.u8(..20) > 0);
+        let data = if rng.u8(..20) > 0 { plain.data } else { None };
         history.put(&den(), Entry::new(key, data.clone()));
         let number = &mut numbers[author as usize];
         entries.push(Entry {
@@ -51,17 +52,20 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
             offset: (rng.u8(..20) > 0).then_some((offset, Origin::Client(nth))),
             ..Entry::new(key, data)
         });
-        (*number, offset) = (*number + messages, offset + u64::from(messages));
+        *number += messages;
+        offset += u64::from(messages);
     }
-    let (mut database, mut shuffled) = (open(dir).0, entries.clone());
+    let mut database = open(dir).0;
+    let mut shuffled = entries.clone();
     rng.shuffle(&mut shuffled);
-    let waiting = shuffled
-        .iter()
-        .map(|entry| Write::Add(Entry { offset: entry.offset.filter(|_| rng.bool()), ..entry.clone() }));
+    let waiting = shuffled.iter().map(|entry| {
+        let offset = if entry.offset.is_some() && rng.bool() { entry.offset } else { None };
+        Write::Add(Entry { offset, ..entry.clone() })
+    });
     database.write(&den(), waiting.collect()).expect("it writes");
-    let again = shuffled.into_iter().map(|entry| match entry.offset.filter(|_| rng.bool()) {
-        Some(offset) => Write::Offset(entry.time, entry.id, offset),
-        None => Write::Add(entry),
+    let again = shuffled.into_iter().map(|entry| match entry.offset {
+        Some(offset) if rng.bool() => Write::Offset(entry.time, entry.id, offset),
+        _ => Write::Add(entry),
     });
     database.write(&den(), again.collect()).expect("it writes");
     database.write(&room("other"), vec![Write::Add(message(0, 5, 0))]).expect("it writes");
@@ -80,7 +84,8 @@ fn check(database: &mut Database, query: &Query, expected: &[Entry], count: usiz
 
 #[test]
 fn pages_and_messages_are_those_of_a_plain_list() {
-    let (dir, mut rng) = (TestDir::new(), Rng::with_seed(1));
+    let dir = TestDir::new();
+    let mut rng = Rng::with_seed(1);
     let (mut database, entries, _) = filled(&dir, &mut rng, 600);
     for _ in 0..100 {
         let from = rng.u64(..1300);
@@ -112,7 +117,8 @@ fn pages_and_messages_are_those_of_a_plain_list() {
                 });
             }
         }
-        let (after, most) = (stamp(rng.u32(..300)), rng.usize(..20_000));
+        let after = stamp(rng.u32(..300));
+        let most = rng.usize(..20_000);
         let wishes = |want: &Want, entry: &Entry| {
             want.run == entry.run()
                 && entry.span().numbers().any(|number| want.numbers.contains(&number))
@@ -134,7 +140,8 @@ fn pages_and_messages_are_those_of_a_plain_list() {
 #[test]
 fn windows_are_those_of_the_log_in_memory() {
     for (count, rounds) in [(600, 200), (5400, 3)] {
-        let (dir, mut rng) = (TestDir::new(), Rng::with_seed(2));
+        let dir = TestDir::new();
+        let mut rng = Rng::with_seed(2);
         let (mut database, _, history) = filled(&dir, &mut rng, count);
         for round in 0..rounds {
             let mut window = window((round > 0).then(|| (rng.usize(..350 * count as usize), rng.bool())));
@@ -181,8 +188,8 @@ fn the_next_start_has_all_that_was_committed_as_earlier() {
     drop(database);
     let (mut database, opened) = open(&dir);
     for entry in &mut entries {
-        (entry.said.is_exact, entry.offset) =
-            (false, entry.offset.map(|(offset, _)| (offset, Origin::Earlier)));
+        entry.said.is_exact = false;
+        entry.offset = entry.offset.map(|(offset, _)| (offset, Origin::Earlier));
     }
     let stored = &opened.rooms[0];
     assert_eq!((opened.steady, stored.length, stored.changes, &stored.state[..]), (200, 7, 8, &[9][..]));
@@ -201,17 +208,19 @@ fn the_next_start_has_all_that_was_committed_as_earlier() {
 
 #[test]
 fn runs_are_merged_and_found_by_their_changes() {
-    let (dir, mut rng) = (TestDir::new(), Rng::with_seed(4));
-    let (mut model, mut writes) = (std::collections::BTreeMap::<_, Run>::new(), Vec::new());
+    let dir = TestDir::new();
+    let mut rng = Rng::with_seed(4);
+    let mut model = std::collections::BTreeMap::<_, Run>::new();
+    let mut writes = Vec::new();
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
         run.received_messages.cover(message(0, rng.u32(..9), 0).span(), run.next_number);
-        (run.last_change, run.next_number, run.end_offset, run.bytes) =
-            (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
-        (run.nick, run.end) = (
-            "ada".parse().ok().filter(|_| rng.bool()),
-            [End::Open, End::Unknown, End::Known][rng.usize(..3)],
-        );
+        run.last_change = changed;
+        run.next_number = rng.u32(..);
+        run.end_offset = rng.u64(..);
+        run.bytes = [rng.u64(..), 3];
+        run.nick = if rng.bool() { "ada".parse().ok() } else { None };
+        run.end = [End::Open, End::Unknown, End::Known][rng.usize(..3)];
         model.entry(run.id()).or_insert(run.clone()).merge(&run);
         writes.push(Write::Run(run.into()));
     }
@@ -223,7 +232,8 @@ fn runs_are_merged_and_found_by_their_changes() {
     assert!(are_same(&opened.rooms[0].runs, &model[model.len() - RUNS..]));
     assert!(are_same(&database.ask(&Query::Runs(vec![(4, 4), model[0].id()])).runs, &model[..1]));
     for _ in 0..40 {
-        let (after, since) = (rng.u64(..3000), rng.i64(0..DAY));
+        let after = rng.u64(..3000);
+        let since = rng.i64(0..DAY);
         let expected: Vec<Run> = model
             .iter()
             .filter(|run| run.last_change > after && run.last_written_at >= since)
