@@ -160,7 +160,8 @@ const AGENT_CHARS: usize = 64;
 /// smallest builds", which omit them to save space.
 const HAS_COMEBACKS: bool = features::STUN.is_built;
 
-/// What NAT traversal has yet to learn about this machine's network. The node takes it after each poll.
+/// The changes of this machine's network that NAT traversal has yet to learn. The node takes them after
+/// each poll.
 #[derive(Default)]
 pub(crate) struct NetworkNews {
     /// Whether the machine has other addresses or routes to the Internet, or has slept.

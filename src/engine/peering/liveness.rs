@@ -16,7 +16,11 @@ use libp2p::{
 use super::{Connections, Network, dialer::one_circuit_each, limits};
 use crate::{
     base::logs,
-    net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope},
+    net::{
+        connections::{limits::DIAL_ADDRESSES, table::ConnectedPeer},
+        gossip::link,
+        scope,
+    },
 };
 
 /// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650
@@ -55,6 +59,11 @@ impl Connections {
         self.schedule_check(now);
     }
 
+    /// Whether a peer is a relay that this node is configured with, or uses.
+    pub(super) fn is_own_relay(&self, peer: &PeerId, entry: &ConnectedPeer, network: &dyn Network) -> bool {
+        entry.is_relay && (self.bootstraps.has(peer) || network.is_relay_in_use(peer))
+    }
+
     /// Handles a new public address, which STUN has found.
     ///
     /// A relay attests only the addresses at which connections began, so each relay gets a further connection.
@@ -70,10 +79,9 @@ impl Connections {
                     self.checks.request(*peer, *id, entry.rtt);
                 }
             }
-            let is_own_relay = entry.is_relay && (self.bootstraps.has(peer) || network.is_relay_in_use(peer));
             let is_being_replaced = self.replacements.iter().any(|replacement| replacement.relay == *peer);
             let Some(addr) = entry.dialled.clone() else { continue };
-            if !is_own_relay || is_being_replaced || scope::is_circuit(&addr) {
+            if !self.is_own_relay(peer, entry, network) || is_being_replaced || scope::is_circuit(&addr) {
                 continue;
             }
             // Make room, or a few moves with a lasting circuit would use up the connections to one peer. That
@@ -101,9 +109,7 @@ impl Connections {
         // replacement.
         let relays_with_circuits = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
-            let is_own_relay =
-                entry.is_relay && (self.bootstraps.has(relay) || network.is_relay_in_use(relay));
-            if !is_own_relay || relays_with_circuits.contains(relay) {
+            if !self.is_own_relay(relay, entry, network) || relays_with_circuits.contains(relay) {
                 continue;
             }
             let Some(old) = entry.best() else { continue };

@@ -123,9 +123,7 @@ impl Connections {
     /// together with the peer. If the older connection still works, the pruner closes one of the two.
     fn redial_named_relays(&self, network: &mut dyn Network) {
         for (relay, entry) in &self.table.peers {
-            let is_own_relay =
-                entry.is_relay && (self.bootstraps.has(relay) || network.is_relay_in_use(relay));
-            if is_own_relay
+            if self.is_own_relay(relay, entry, network)
                 && entry.connections.len() == 1
                 && let Some(addr) = entry.dialled.as_ref().filter(|addr| is_direct_name(addr))
             {
