@@ -28,7 +28,11 @@ pub mod frontend {
 }
 
 pub mod history {
-    pub use crate::engine::rooms::history::{Pass, sync::Hello};
+    pub use crate::engine::rooms::history::{
+        Pass,
+        disk::{MAGIC as FILE_MAGIC, encode as encode_file},
+        sync::Hello,
+    };
 }
 
 pub mod identity {

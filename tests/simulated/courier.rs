@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use warren::internal::{Room, history::encode_file};
 use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::room::{DISK, Member, ROOM, private_room, public_room, seconds};
@@ -101,8 +102,11 @@ fn write_file_of_room(
     number: u32,
     envelopes: &[Envelope],
 ) {
-    let envelopes: Vec<_> = envelopes.iter().map(|envelope| &envelope.bytes[..]).collect();
-    world.write_history_file(machine, &format!("history/{number:08}.log"), room, &envelopes);
+    let room: Room = room.parse().expect("a room");
+    let messages: Vec<_> = envelopes.iter().map(|envelope| (room.clone(), &envelope.bytes)).collect();
+    let directory = world.directory(machine).join("history");
+    fs::create_dir_all(&directory).expect("a directory");
+    fs::write(directory.join(format!("{number:08}.log")), encode_file(&messages)).expect("a file");
 }
 
 impl Courier {

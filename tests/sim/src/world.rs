@@ -5,7 +5,6 @@
 mod client;
 mod command;
 mod follower;
-mod history;
 mod mqtt;
 mod node;
 mod stream;

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The first line of a file, which identifies the format.
-pub(crate) const MAGIC: &[u8] = b"warren history 1\n";
+pub const MAGIC: &[u8] = b"warren history 1\n";
 
 /// Bytes of a record before the room's name: the length, the checksum and the length of the name.
 pub(crate) const HEADER_BYTES: usize = 4 + 8 + 1;
@@ -122,9 +122,21 @@ fn number_of(name: &str) -> Option<u32> {
     name.strip_suffix(".log")?.parse().ok().filter(|number| name_of(*number) == name)
 }
 
+/// Returns a file with these envelopes, each with its room. Tests give a node any choice of envelopes that way.
+#[cfg(any(test, feature = "internal"))]
+pub fn encode(messages: &[(Room, impl AsRef<[u8]>)]) -> Vec<u8> {
+    let mut bytes = MAGIC.to_vec();
+    for (room, envelope) in messages {
+        let name = room.as_str().as_bytes();
+        let record = [&[name.len() as u8], name, envelope.as_ref()].concat();
+        bytes.extend(&framed(&record)[MAGIC.len()..]);
+    }
+    bytes
+}
+
 /// Returns a file with `rest` as its only record, with a valid length and checksum. Without those, fuzzing
 /// would reach little code.
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(any(test, feature = "internal"))]
 pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
     let length = (rest.len() as u32 + 8).to_be_bytes();
     [MAGIC, &length, &sha256(rest)[..8], rest].concat()
@@ -161,4 +173,4 @@ fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

@@ -4,17 +4,6 @@ use super::*;
 
 type Stored = (Room, Arc<[u8]>);
 
-/// Returns the content of a file of 0.2 with these messages.
-pub(crate) fn encode(messages: &[Stored]) -> Vec<u8> {
-    let mut bytes = MAGIC.to_vec();
-    for (room, data) in messages {
-        let name = room.as_str().as_bytes();
-        let record = [&[name.len() as u8], name, data].concat();
-        bytes.extend(&framed(&record)[MAGIC.len()..]);
-    }
-    bytes
-}
-
 fn message(n: usize) -> Stored {
     (format!("room{}", n % 2).parse().expect("a room"), format!("message {n}").into_bytes().into())
 }

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::fs::inotify::WatchFlags;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use warren::internal::envelope::Body;
+use warren::internal::history::{FILE_MAGIC, encode_file};
 use warren::internal::limits;
 use warren_lab::Scratch;
 use warren_lab::node::{Node, PROMPTLY};
@@ -30,9 +30,6 @@ const DIR: &str = "history";
 
 /// The room of a node that is told no other.
 const LOBBY: &str = "lobby";
-
-/// What a file begins with.
-const MAGIC: &[u8] = b"warren history 1\n";
 
 /// Bytes of a message's length.
 const LENGTH: usize = 4;
@@ -72,22 +69,21 @@ pub(super) fn cut(warren: &Path, scratch: &Scratch, wanted: usize) -> Result<Tal
 impl Past {
     /// `files` files of `count` messages each.
     fn new(dir: PathBuf, files: usize, count: usize) -> Result<Self> {
-        let (author, room, now, mut texts) = (Author::new("ada")?, room(LOBBY)?, now()?, Vec::new());
+        let author = Author::new("ada")?;
+        let room = room(LOBBY)?;
+        let now = now()?;
+        let mut texts = Vec::new();
         for number in 1..=files {
-            let mut content = MAGIC.to_vec();
+            let mut messages = Vec::new();
             for _ in 0..count {
                 let text = format!("old {:03}", texts.len());
                 // Each has a time of its own, which is past.
                 let time = now - Duration::from_millis(10_000 - texts.len() as u64);
                 let envelope = author.seal_in(&room, time, &Body::text(text.clone()))?;
-                let record = [&[LOBBY.len() as u8], LOBBY.as_bytes(), &envelope].concat();
-                let checksum = &Sha256::digest(&record)[..8];
-                content.extend(((checksum.len() + record.len()) as u32).to_be_bytes());
-                content.extend(checksum);
-                content.extend(record);
+                messages.push((room.clone(), envelope));
                 texts.push(text);
             }
-            fs::write(dir.join(format!("{number:08}.log")), content)?;
+            fs::write(dir.join(format!("{number:08}.log")), encode_file(&messages))?;
         }
         Ok(Past { dir, texts })
     }
@@ -157,7 +153,7 @@ impl Victim<'_> {
         Ok(())
     }
 
-    /// What a node that is alone has of the past, and its log.
+    /// Starts the node alone, and returns the texts of its history and its log.
     fn remembers(&self) -> Result<(Vec<String>, String)> {
         let mut node = self.start(None)?;
         let answer = node.command(json!({"cmd": "history", "limit": limits::HISTORY_SHOWN_MOST}))?;
@@ -174,9 +170,9 @@ pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<St
     let victim = Victim { warren, state: scratch.state_dir("flipped")? };
     let (name, bytes) = files(&past.dir)?.pop().context("no file was written")?;
     // Their keys, texts and times are equally long.
-    let size = (bytes.len() - MAGIC.len()) / FLIPPED;
+    let size = (bytes.len() - FILE_MAGIC.len()) / FLIPPED;
     // The head of the second message, and places at equal distances.
-    let head = (0..LENGTH + 10).map(|at| MAGIC.len() + size + at);
+    let head = (0..LENGTH + 10).map(|at| FILE_MAGIC.len() + size + at);
     let places = head.chain((0..count).map(|number| number * bytes.len() / count));
     let mut flips = 0;
     for at in places {
@@ -185,7 +181,7 @@ pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<St
         damaged[at] ^= 1 << fastrand::u32(0..8);
         fs::write(victim.dir().join(&name), damaged)?;
         let (texts, log) = victim.remembers().with_context(|| format!("with byte {at} flipped"))?;
-        let rest: Vec<&String> = match at.checked_sub(MAGIC.len()) {
+        let rest: Vec<&String> = match at.checked_sub(FILE_MAGIC.len()) {
             None => Vec::new(),
             // Without its length nothing behind it is found.
             Some(at) if at % size < LENGTH => past.texts.iter().take(at / size).collect(),

@@ -10,7 +10,7 @@ const SIZE: usize = 16_000;
 fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
     let messages = numbers.iter().map(|number| (den(), message(0, *number, SIZE).data.expect("data")));
     let path = disk::path(&dir.0, file);
-    fs::write(&path, disk::tests::encode(&messages.collect::<Vec<_>>())).expect("it writes");
+    fs::write(&path, disk::encode(&messages.collect::<Vec<_>>())).expect("it writes");
     path
 }
 
