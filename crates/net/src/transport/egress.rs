@@ -313,7 +313,8 @@ mod tests {
     fn the_choice_of_a_node_steers_its_own_sockets_only() {
         let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
         let chosen = |uplinks: &UplinkTable| uplinks.lookup([11, 0, 0, 1].into(), None);
-        let (own, neighbour) = (UplinkTable::default(), UplinkTable::default());
+        let own = UplinkTable::default();
+        let neighbour = UplinkTable::default();
         let of_socket = own.clone();
         own.set(Table { default: lte, ..Table::default() });
         assert!(chosen(&of_socket) == lte && chosen(&neighbour) == Egress::Kernel);
@@ -323,7 +324,8 @@ mod tests {
 
     #[test]
     fn datagrams_leave_one_by_one_from_the_address_of_the_exit() -> io::Result<()> {
-        let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
+        let sender = UdpSocket::bind("127.0.0.1:0")?;
+        let receiver = UdpSocket::bind("127.0.0.1:0")?;
         receiver.set_read_timeout(Some(Duration::from_secs(10)))?;
         let loopback = Exit { interface: NonZeroU32::MIN, ip: [127, 0, 0, 7].into() };
         loopback.send(&sender, &[1; 250], 100, receiver.local_addr()?)?;
