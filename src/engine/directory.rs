@@ -115,7 +115,7 @@ impl<'a> Directory<'a> {
     ) -> Result<Option<FoundLeaf>, Refusal> {
         let membership = self.rooms.membership();
         if !features::LEAVES.is_built
-            || matches!(name, PeerName::Word(word) if membership.contact_called(word).is_some())
+            || matches!(name, PeerName::Word(word) if membership.names().contact_called(word).is_some())
         {
             return Ok(None);
         }
@@ -123,7 +123,7 @@ impl<'a> Directory<'a> {
         let members = match name {
             _ if entries.is_empty() => return Ok(None),
             PeerName::Word(word) => self.members_called(word, room),
-            PeerName::Id(peer) => Vec::from_iter(membership.lists(peer).then_some(*peer)),
+            PeerName::Id(peer) => Vec::from_iter(membership.privacy().lists(peer).then_some(*peer)),
         };
         if !members.is_empty() {
             entries.retain(|entry| entry.state != LeafState::Removed);
@@ -250,14 +250,14 @@ impl<'a> Directory<'a> {
         });
         Ok(rosters
             .iter()
-            .filter_map(|roster| self.rooms.membership().current_naming(&roster.room, peer))
+            .filter_map(|roster| self.rooms.membership().privacy().current_naming(&roster.room, peer))
             .collect())
     }
 
     /// Returns all devices that have this name in the rosters, unless a contact has the name.
     fn devices_called(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
-            PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
+            PeerName::Word(word) if self.rooms.membership().names().contact_called(word).is_none() => {
                 let found = people::resolve_in_all_rosters(&self.rooms.rosters(), self.seen, word);
                 Ok(self.without_local(found.map_err(Refusal::PeerName)?))
             }
@@ -277,7 +277,7 @@ impl<'a> Directory<'a> {
         self.rooms.rosters().iter().any(|roster| {
             let devices = || roster.devices.iter().filter(is_of_person);
             let is_contact =
-                |device: &Device| Some(device.peer) == self.rooms.membership().contact_called(word);
+                |device: &Device| Some(device.peer) == self.rooms.membership().names().contact_called(word);
             let is_contact_removed = devices().any(|device| device.is_removed && is_contact(device));
             is_contact_removed && devices().any(|device| !device.is_removed)
         })
@@ -312,9 +312,9 @@ impl<'a> Directory<'a> {
             return Err(Refusal::Itself(peer));
         }
         let is_nickname = matches!(name, PeerName::Word(_))
-            && self.rooms.membership().contact_name(&peer).is_none()
+            && self.rooms.membership().names().contact_name(&peer).is_none()
             && self.leaf_name(&peer).is_none();
-        if is_nickname && self.seen.mark_addressed(peer, self.rooms.membership().nick_of(&peer)) {
+        if is_nickname && self.seen.mark_addressed(peer, self.rooms.membership().names().nick_of(&peer)) {
             self.seen.is_unsaved = true;
         }
         Ok(peer)
@@ -371,7 +371,7 @@ impl<'a> Directory<'a> {
 
     /// Lists the room and the name of each muted leaf.
     pub(crate) fn muted_leaves(&self) -> Vec<(Room, Nick)> {
-        let mut muted = self.rooms.membership().muted_peers();
+        let mut muted = self.rooms.membership().names().muted_peers();
         muted.retain(|(peer, _)| self.leaf_name(peer).is_some());
         if muted.is_empty() {
             return Vec::new();
@@ -386,10 +386,10 @@ impl<'a> Directory<'a> {
     /// Finds the muted leaf that a name means, even if it was removed since.
     fn muted_leaf(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         let PeerName::Word(word) = name else { return Ok(None) };
-        if !features::LEAVES.is_built || self.rooms.membership().contact_called(word).is_some() {
+        if !features::LEAVES.is_built || self.rooms.membership().names().contact_called(word).is_some() {
             return Ok(None);
         }
-        let muted = self.rooms.membership().muted_peers();
+        let muted = self.rooms.membership().names().muted_peers();
         let is_muted = |peer: &PeerId| muted.iter().any(|(other, _)| other == peer);
         let mut entries = self.leaves.all(self.rooms);
         entries.retain(|entry| is_muted(entry.peer));
@@ -432,7 +432,7 @@ impl<'a> Directory<'a> {
         if let PeerName::Word(word) = name {
             for is_removed in search_order {
                 let found = people::resolve_in_roster(roster, word, *is_removed);
-                let contact = self.rooms.membership().contact_called(word);
+                let contact = self.rooms.membership().names().contact_called(word);
                 // If a contact has this name, the roster's devices count only if the contact is one of them.
                 // The name then means all of that person's devices, not just the contact, so that a removal
                 // leaves none in the room.
@@ -452,25 +452,27 @@ impl<'a> Directory<'a> {
 
     /// Remembers a member and its nickname for when the member is away.
     pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
-        self.seen.see(peer, self.rooms.membership().nick_of(&peer))
+        self.seen.see(peer, self.rooms.membership().names().nick_of(&peer))
     }
 
     /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname. If another
     /// member used that nickname first, it is marked, so that frontends can show the difference.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        let seen =
-            || Some(self.rooms.membership().shown_name_in_any_room(peer, self.seen.get(peer)?.nick.clone()?));
+        let seen = || {
+            Some(self.rooms.membership().names().shown_in_any_room(peer, self.seen.get(peer)?.nick.clone()?))
+        };
         self.rooms
             .membership()
+            .names()
             .contact_name(peer)
-            .or_else(|| self.rooms.membership().person_of(peer))
+            .or_else(|| self.rooms.membership().names().person_of(peer))
             .or_else(|| self.leaf_name(peer))
             .or_else(seen)
     }
 
     /// Whether a peer is addressed or a contact. Such a peer may write to this node without a common room.
     pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
-        self.seen.is_addressed(peer) || self.rooms.membership().contact_name(peer).is_some()
+        self.seen.is_addressed(peer) || self.rooms.membership().names().contact_name(peer).is_some()
     }
 
     /// Resolves a name as a peer ID, as a contact, or in the first of `groups` that has it. The sets of one
@@ -480,7 +482,7 @@ impl<'a> Directory<'a> {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
         };
-        if let Some(peer) = self.rooms.membership().contact_called(word) {
+        if let Some(peer) = self.rooms.membership().names().contact_called(word) {
             return Ok(peer);
         }
         for sets in groups {
@@ -526,7 +528,7 @@ impl<'a> Directory<'a> {
             PeerSet::Authors | PeerSet::Muted if !features::MODERATION.is_built => {}
             PeerSet::Authors => self.rooms.visit_authors(visit),
             PeerSet::Muted => {
-                for (peer, nick) in &self.rooms.membership().muted_peers() {
+                for (peer, nick) in &self.rooms.membership().names().muted_peers() {
                     visit(peer, nick.as_ref());
                 }
             }
@@ -539,12 +541,12 @@ pub(crate) fn name_of(peer: &PeerId, rooms: &Rooms, leaves: &dyn LeafList) -> Op
     let membership = rooms.membership();
     if features::LEAVES.is_built
         && let Some((_, name)) = leaves.names_of(peer)
-        && membership.contact_name(peer).is_none()
-        && membership.device_name(peer).is_none()
+        && membership.names().contact_name(peer).is_none()
+        && membership.names().device_name(peer).is_none()
     {
         return Some(name.clone());
     }
-    membership.name_of(peer)
+    membership.names().name_of(peer)
 }
 
 /// Fails if one of the `others` that a word can mean is not the leaf itself.

@@ -142,25 +142,25 @@ impl Pulse {
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         // Each of these is a case in which the room was asked for a member that turned out to be alive.
-        for _ in 0..rooms.membership_mut().take_false_suspicions() {
+        for _ in 0..rooms.membership_mut().joined_mut().take_false_suspicions() {
             patience.on_needless_doubt(now);
         }
         if now > self.review_due + patience.tolerance() {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
             // Other members may have declared this node offline meanwhile.
-            rooms.membership_mut().announce_in_turn(now);
+            rooms.membership_mut().joined_mut().announce_in_turn(now);
         }
         // The timeout's methods return fractions of it: `beat()` (36 %) is the interval between beats,
         // `silence()` (45 %) the wait for a beat, `ping()` (15 %) the time that a ping may take, and
         // `slack()` (5 %) the allowance for a late timer.
         let own_timeout = patience.timeout();
-        rooms.membership_mut().set_patience(own_timeout);
+        rooms.membership_mut().joined_mut().set_patience(own_timeout);
         if now >= self.review_due {
             self.review_due = now + patience.configured().beat();
             self.review(rooms, own_timeout, now);
         }
-        for peer in rooms.membership_mut().take_doubted_neighbours() {
+        for peer in rooms.membership_mut().joined_mut().take_doubted_neighbours() {
             self.ping(peer, Duration::ZERO, own_timeout);
         }
     }
@@ -219,7 +219,7 @@ impl Pulse {
                 self.ping(peer, Duration::ZERO, own_timeout)
             }
             StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) => {
-                rooms.membership_mut().on_silent(&caller.peer, now);
+                rooms.membership_mut().joined_mut().on_silent(&caller.peer, now);
                 // Other neighbours may have failed together with this one, so all are pinged.
                 let is_neighbour = self.reviewed_neighbours.contains(&caller.peer);
                 if is_neighbour && !is_strained && now >= self.next_ping_round {
@@ -235,17 +235,17 @@ impl Pulse {
                 if self.reviewed_neighbours.contains(&caller.peer) {
                     patience.on_late(now);
                 }
-                rooms.membership_mut().on_alive(&caller.peer);
+                rooms.membership_mut().joined_mut().on_alive(&caller.peer);
                 self.watch(caller, stream, applied_timeout, PreviousBeat::NotMissed);
             }
             StreamEvent::Done(PulseResult::Pinged(peer, took)) => {
                 if took > own_timeout.ping() {
                     patience.on_late(now);
                 }
-                rooms.membership_mut().on_alive(&peer);
+                rooms.membership_mut().joined_mut().on_alive(&peer);
             }
             StreamEvent::Done(PulseResult::Unanswered(peer, _)) => {
-                rooms.membership_mut().on_silent(&peer, now)
+                rooms.membership_mut().joined_mut().on_silent(&peer, now)
             }
             StreamEvent::Done(PulseResult::Requested(caller, stream, applied_timeout)) => {
                 if self.reviewed_neighbours.contains(&caller.peer) {

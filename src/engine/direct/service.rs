@@ -186,7 +186,7 @@ impl Mail {
             && let Some(card) = Card::new(&self.key, &resolution.answered)
         {
             rooms.set_card(card.encode_to_vec());
-            rooms.membership_mut().announce_soon(now);
+            rooms.membership_mut().joined_mut().announce_soon(now);
         }
     }
 
@@ -197,7 +197,7 @@ impl Mail {
             rooms.set_card(card.encode_to_vec());
         }
         let is_unread = |message: &&StoredMessage| {
-            message.state == MailState::Unread && !rooms.membership().is_silenced(&message.from)
+            message.state == MailState::Unread && !rooms.membership().moderation().is_silenced(&message.from)
         };
         if let count @ 1.. = self.store.messages.iter().filter(is_unread).count() {
             self.publish(MailEvent::Unread(count));
@@ -228,7 +228,7 @@ impl Mail {
                 match self.send_to_all(&name, &text, &mut sent, rooms, leaves, seen) {
                     Ok(()) => {
                         let are_online =
-                            sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
+                            sent.iter().all(|direct| rooms.membership().joined().has_member(&direct.peer));
                         self.defer(Effect::Answer { answer, sent: sent.clone(), are_online });
                     }
                     Err(refusal) => reply(&answer, Err(refusal)),
@@ -377,12 +377,12 @@ impl Mail {
         }
         let peers = Directory::new(rooms, leaves, seen).recipients(name)?;
         let mut result = Ok(());
-        let is_any_unmuted = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
+        let is_any_unmuted = peers.iter().any(|peer| !rooms.membership().moderation().is_silenced(peer));
         for to in peers {
             match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
                 // A silenced device is skipped without an error, unless all devices are silenced.
-                Err(_) if is_any_unmuted && rooms.membership().is_silenced(&to) => {}
+                Err(_) if is_any_unmuted && rooms.membership().moderation().is_silenced(&to) => {}
                 Err(refusal) => result = Err(refusal),
             }
         }
@@ -410,7 +410,7 @@ impl Mail {
         if to == self.store.local {
             return Err(Refusal::Itself(to));
         }
-        if rooms.membership().is_silenced(&to) {
+        if rooms.membership().moderation().is_silenced(&to) {
             return Err(refusal("it is muted or denied, and could not answer"));
         }
         let invalid = || refusal("it is not the peer ID of a key");
@@ -479,7 +479,7 @@ impl Mail {
         let peer = *message.peer();
         let state = message.state;
         let is_between_others = !state.is_received() && message.from != self.store.local;
-        if directory.rooms.membership().is_silenced(&peer) || is_between_others {
+        if directory.rooms.membership().moderation().is_silenced(&peer) || is_between_others {
             return None;
         }
         let read = envelope::read(&message.data).ok()?;
@@ -493,9 +493,10 @@ impl Mail {
             directory
                 .rooms
                 .membership()
+                .names()
                 .contact_name(&peer)
                 .or_else(|| directory.leaf_name(&peer))
-                .or_else(|| Some(directory.rooms.membership().shown_name_in_any_room(&peer, nick)))
+                .or_else(|| Some(directory.rooms.membership().names().shown_in_any_room(&peer, nick)))
         } else {
             directory.nick_of(&peer)
         };

@@ -96,7 +96,7 @@ impl Directory<'_> {
             if !devices.is_empty() && !in_all_rooms.is_empty() && devices.iter().all(is_new) {
                 return Err(people::several(word, &[in_all_rooms, devices].concat()));
             }
-            let is_own_room = self.rooms.membership().own_role(&roster.room) == Some(Role::Owner);
+            let is_own_room = self.rooms.membership().privacy().own_role(&roster.room) == Some(Role::Owner);
             for peer in devices {
                 if !in_all_rooms.contains(&peer) {
                     in_all_rooms.push(peer);

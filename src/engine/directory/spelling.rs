@@ -76,8 +76,8 @@ impl Directory<'_> {
             }
         };
         let membership = self.rooms.membership();
-        if let Some(peer) = membership.contact_called(word)
-            && let Some(name) = membership.contact_name(&peer)
+        if let Some(peer) = membership.names().contact_called(word)
+            && let Some(name) = membership.names().contact_name(&peer)
         {
             add(&peer, name.as_str(), false);
         }

@@ -196,7 +196,7 @@ impl Hub {
 
     /// Returns the seed of an invitation: the nonce, followed by bytes that only this hub can derive from it.
     fn seed(&self, room: &Room, nonce: &[u8; NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
-        let fleet = rooms.membership().meeting_point(room);
+        let fleet = rooms.membership().privacy().meeting_point(room);
         let derived = self
             .key
             .derive_secret(&[b"warren leaf invitation", &nonce[..], fleet.as_str().as_bytes()].concat())?;
@@ -235,7 +235,7 @@ impl Hub {
         secret.is_leaf = true;
         secret.lifetime = terms.lifetime;
         let new = LeafInvitation {
-            fleet: rooms.membership().meeting_point(room),
+            fleet: rooms.membership().privacy().meeting_point(room),
             id: invitation_id(&secret).map_err(|e| Refusal::Private(e.to_string()))?,
             group,
             is_open,
@@ -258,7 +258,7 @@ impl Hub {
 
     /// Closes the invitations to a room. Returns whether any was open.
     pub(crate) fn revoke_all(&mut self, room: &Room, rooms: &Rooms) -> bool {
-        let fleet = rooms.membership().meeting_point(room);
+        let fleet = rooms.membership().privacy().meeting_point(room);
         !self.registry.close_invitations(&|invitation| invitation.fleet == fleet).is_empty()
     }
 
@@ -271,7 +271,7 @@ impl Hub {
         rooms: &Rooms,
     ) -> Result<(), Refusal> {
         let Ok(roster) = rooms.roster(room) else { return Ok(()) };
-        let fleet = rooms.membership().meeting_point(room);
+        let fleet = rooms.membership().privacy().meeting_point(room);
         for part in name.whole().as_str().split('/').filter(|part| !roster.has_given_name(part)) {
             if let Some(twin) = self.look_alike_label(part, &fleet) {
                 return Err(Refusal::Private(format!(
@@ -465,7 +465,7 @@ impl Hub {
         rooms: &Rooms,
         links: &Links,
     ) -> Fleet {
-        let fleet = rooms.membership().meeting_point(room);
+        let fleet = rooms.membership().privacy().meeting_point(room);
         let leaf_links = rooms.log().leaf_links(room);
         // The subject, and the log's offset just after its retained message.
         let retained = subject.and_then(|subject| {
@@ -553,7 +553,9 @@ fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
     membership
         .room_names()
         .iter()
-        .find(|room| membership.knows_private_room(room) && membership.meeting_point(room) == *fleet)
+        .find(|room| {
+            membership.knows_private_room(room) && membership.privacy().meeting_point(room) == *fleet
+        })
         .cloned()
 }
 

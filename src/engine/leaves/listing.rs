@@ -29,7 +29,7 @@ impl Leaves {
             return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
         }
         // The registry identifies a room by its meeting point, which it calls the fleet.
-        let fleet = rooms.membership().meeting_point(room);
+        let fleet = rooms.membership().privacy().meeting_point(room);
         let enrolled = self
             .hub
             .registry
@@ -72,7 +72,9 @@ impl LeafList for Registry {
         let membership = rooms.membership();
         let rooms_with_key =
             membership.room_names().iter().filter(|room| membership.knows_private_room(room));
-        rooms_with_key.flat_map(|room| self.entries(&membership.meeting_point(room), room)).collect()
+        rooms_with_key
+            .flat_map(|room| self.entries(&membership.privacy().meeting_point(room), room))
+            .collect()
     }
 
     fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)> {

@@ -201,7 +201,7 @@ impl RoomServices {
         // While the key of a private room is not confirmed, the rooms need to know which peers may connect
         // soon and could be asked about it.
         if self.rooms.has_keys_to_confirm() {
-            self.rooms.membership_mut().set_pending_peers(node.connections.pending_peers(now));
+            self.rooms.membership_mut().private_mut().set_pending_peers(node.connections.pending_peers(now));
         }
         self.poll_boards(now, node);
         // The rooms need this node's addresses only when they announce it to the other members.
@@ -218,7 +218,7 @@ impl RoomServices {
         self.large_values.poll(&mut self.rooms, mesh(node.swarm));
         Account::Node.switch();
         self.poll_leaves(now, node);
-        self.leaves.report_links(&self.rooms, now);
+        self.leaves.report_links(&self.rooms, &node.api.event_bus, now);
     }
 
     /// Returns the earliest time at which a subsystem has work to do.
@@ -236,7 +236,7 @@ impl RoomServices {
 
     /// Returns whether a room was joined or left or has a new list of members since the last call.
     pub(super) fn take_changed(&mut self) -> bool {
-        let has_changed = self.rooms.membership_mut().take_needs_fault_review();
+        let has_changed = self.rooms.membership_mut().privacy_mut().take_needs_fault_review();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
         }

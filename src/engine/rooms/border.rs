@@ -43,15 +43,19 @@ impl RoomMembers for Rooms {
     }
 
     fn name_of(&self, peer: &PeerId) -> Option<Nick> {
-        self.membership().name_of(peer)
+        self.membership().names().name_of(peer)
     }
 
     fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
-        self.membership().includes(grantee, peer)
+        self.membership().privacy().includes(grantee, peer)
     }
 
     fn validity(&self, naming: &Naming) -> Validity {
-        if features::PRIVATE.is_built { self.membership().validity(naming) } else { Validity::Unknown }
+        if features::PRIVATE.is_built {
+            self.membership().privacy().validity(naming)
+        } else {
+            Validity::Unknown
+        }
     }
 
     fn changed_relations(&self, stamp: &mut u64) -> Option<Vec<(Room, Relation)>> {

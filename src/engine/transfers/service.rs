@@ -215,7 +215,7 @@ impl Transfers {
             let is_automatic = find_permission(&self.rules, &peer, size, rooms)
                 .is_some_and(|permission| permission.is_automatic);
             let has_lost_permission = is_inbound && state != State::Offered && !is_automatic;
-            if (cancels_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
+            if (cancels_all || has_lost_permission) && rooms.membership().privacy().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
             }
         }
@@ -371,7 +371,7 @@ impl Transfers {
         if let Some(index) = known {
             return Ok(&mut self.slots[index]);
         }
-        if rooms.membership().is_silenced(&peer) {
+        if rooms.membership().moderation().is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
         let Permission { dir, is_automatic } =
@@ -667,7 +667,7 @@ fn find_permission<'a>(
     rooms: &Rooms,
 ) -> Option<Permission<'a>> {
     let mut has_rule_for_peer = false;
-    for rule in rules.iter().filter(|rule| rooms.membership().includes(&rule.from, peer)) {
+    for rule in rules.iter().filter(|rule| rooms.membership().privacy().includes(&rule.from, peer)) {
         if size <= rule.most_bytes {
             return Some(Permission { dir: rule.dir.as_ref(), is_automatic: rule.is_automatic });
         }
@@ -678,10 +678,10 @@ fn find_permission<'a>(
             .membership()
             .room_names()
             .iter()
-            .any(|room| rooms.membership().includes(&Grantee::Room(room.clone()), peer))
+            .any(|room| rooms.membership().privacy().includes(&Grantee::Room(room.clone()), peer))
     };
-    let is_known =
-        features::PAIRING.is_built && (rooms.membership().contact_name(peer).is_some() || is_member());
+    let is_known = features::PAIRING.is_built
+        && (rooms.membership().names().contact_name(peer).is_some() || is_member());
     let has_allow_list = rules.iter().any(|rule| !rule.is_automatic);
     if !is_known || has_rule_for_peer || has_allow_list {
         return None;
@@ -692,7 +692,7 @@ fn find_permission<'a>(
 /// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.
 fn describe(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
-    transfer.nick = rooms.membership().name_of(&transfer.peer).or(transfer.nick);
+    transfer.nick = rooms.membership().names().name_of(&transfer.peer).or(transfer.nick);
     if transfer.cause == NOT_ALLOWED {
         let local = rooms.membership().local();
         transfer.cause +=

@@ -135,8 +135,8 @@ impl Mail {
         now: Instant,
     ) -> Verdict {
         let is_addressed = directory.is_addressed(&peer);
-        let is_stranger = !is_addressed && !directory.rooms.membership().has_member(&peer);
-        if directory.rooms.membership().is_silenced(&peer) || is_stranger {
+        let is_stranger = !is_addressed && !directory.rooms.membership().joined().has_member(&peer);
+        if directory.rooms.membership().moderation().is_silenced(&peer) || is_stranger {
             return Verdict::Refused;
         }
         // A request without a direct message is a typing notification.
@@ -173,7 +173,7 @@ impl Mail {
         }
         if let Some(data) = sealed::open(&self.key, sealed)
             && let Some(envelope) = wire::verify(&data, &self.store.local)
-            && !directory.rooms.membership().is_silenced(&envelope.author)
+            && !directory.rooms.membership().moderation().is_silenced(&envelope.author)
             && (directory.is_addressed(&envelope.author)
                 || directory.rooms.membership().may_have_member(&envelope.author))
         {
@@ -237,7 +237,9 @@ impl Mail {
         }
         // The unread direct messages of muted peers are marked as read, which frees their space.
         for other in &mut self.store.messages {
-            if other.state == MailState::Unread && directory.rooms.membership().is_silenced(&other.from) {
+            if other.state == MailState::Unread
+                && directory.rooms.membership().moderation().is_silenced(&other.from)
+            {
                 other.set_state(MailState::Read);
             }
         }

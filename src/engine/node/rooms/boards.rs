@@ -195,7 +195,7 @@ impl RoomServices {
             return Ok(member);
         }
         let is_trusted = matches!(name, PeerName::Id(_))
-            || self.rooms.membership().contact_name(&peer).is_some()
+            || self.rooms.membership().names().contact_name(&peer).is_some()
             || fleet.contains(&Grantee::Peer(peer));
         match &scope.room {
             None if is_trusted => Ok(self.named_candidate(peer)),

@@ -59,7 +59,7 @@ impl RoomChanges {
 /// explicitly or the node has private ones. The public lobby would then take the place of the user's rooms.
 pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<String> {
     let file = config.source.empty_file.as_ref()?;
-    (config.source.has_explicit_rooms || rooms.membership().has_private())
+    (config.source.has_explicit_rooms || rooms.membership().privacy().has_any())
         .then(|| format!("'{file}' names no room"))
 }
 

@@ -73,7 +73,8 @@ impl ContactHooks for RoomServices {
         if features::PRIVATE.is_built
             && let Grantee::Peer(peer) = &holder.grantee
         {
-            holder.device = self.rooms.membership().device_name(peer).map(|name| name.whole().clone());
+            holder.device =
+                self.rooms.membership().names().device_name(peer).map(|name| name.whole().clone());
             holder.leaf = self.leaves.names_of(peer).map(|(group, name)| format!("{group}/{name}"));
         }
     }
@@ -84,7 +85,7 @@ impl ContactHooks for RoomServices {
 
     fn set_contacts(&mut self, list: &ContactList, file_rules: &[FileRule]) {
         if features::PAIRING.is_built {
-            self.rooms.membership_mut().set_contacts(&list.contacts);
+            self.rooms.membership_mut().names_mut().set_contacts(&list.contacts);
         }
         self.transfers.with(|transfers| transfers.configure(file_rules, &self.rooms));
     }

@@ -100,7 +100,7 @@ impl<'a> DeviceView<'a> {
         }
         device.caller_name = match profile.caller {
             Some(caller) if caller == membership.local() => Some(membership.nick().clone()),
-            Some(caller) => membership.name_of(&caller),
+            Some(caller) => membership.names().name_of(&caller),
             None => None,
         };
     }
@@ -190,7 +190,7 @@ impl<'a> DeviceView<'a> {
         let (hub, _) = self.leaves.get()?.leaf.hub()?;
         let mut device =
             self.basic_status(&leaf_room.room, *hub, DeviceRole::Member(Role::Member), leaf_room.is_linked);
-        device.name = self.rooms.membership().name_of(hub).or_else(|| leaf::HUB.parse().ok());
+        device.name = self.rooms.membership().names().name_of(hub).or_else(|| leaf::HUB.parse().ok());
         // A hub that refuses this leaf is connected, but no messages take that path.
         if !leaf_room.is_linked {
             device.is_relayed = None;
@@ -281,7 +281,7 @@ impl<'a> DeviceView<'a> {
         let role_in = |room: &Room| match self.leaves.get() {
             // A leaf owns a local room of the same name, but that is not its role in the hub's room.
             Some(leaves) if leaves.leaf.is_in(room) => Some(DeviceRole::Leaf),
-            _ => membership.own_role(room).map(DeviceRole::Member),
+            _ => membership.privacy().own_role(room).map(DeviceRole::Member),
         };
         membership.room_names().iter().map(role_in).collect()
     }
@@ -300,7 +300,7 @@ impl<'a> DeviceView<'a> {
                 .filter(|(hub, invitation)| invitation.room == *room && leaves.links.has(hub));
             let in_room = online.iter().filter(|entry| entry.room == room);
             RoomLinks {
-                hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
+                hub: hub.map(|(hub, _)| (*hub, membership.names().name_of(hub))),
                 leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
             }
         };

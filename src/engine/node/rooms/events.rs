@@ -123,7 +123,7 @@ impl RoomServices {
         self.leaves.admit_if_leaf(peer, node.swarm, &mut node.connections.book);
         let skips_discovery = self.leaves.skips_discovery(&peer, &self.rooms);
         if info.protocols.contains(&rooms::private::PROTOCOL) && !skips_discovery {
-            self.rooms.membership_mut().on_private_peer(peer);
+            self.rooms.membership_mut().private_mut().on_peer(peer);
         }
         // The agent version of a warren changes with each start, so that the mesh can detect a restart.
         if info.agent_version.starts_with(AGENT) {
@@ -146,12 +146,12 @@ impl RoomServices {
 
     /// Announces this node in its rooms again.
     pub(crate) fn announce_soon(&mut self, now: Instant) {
-        self.rooms.membership_mut().announce_soon(now);
+        self.rooms.membership_mut().joined_mut().announce_soon(now);
     }
 
     /// Applies any change of the contacts to what this node relays, and returns whether there was one.
     pub(crate) fn update_relayed_contacts(&mut self, node: &mut Parts<'_>) -> bool {
-        let has_changed = self.rooms.membership_mut().take_contacts_changed();
+        let has_changed = self.rooms.membership_mut().names_mut().take_contacts_changed();
         if has_changed {
             relay_roles::update_members(&self.rooms, node.swarm);
         }
@@ -160,7 +160,7 @@ impl RoomServices {
 
     /// Whether a joined private room lists a peer.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
-        self.rooms.membership().lists(peer)
+        self.rooms.membership().privacy().lists(peer)
     }
 
     /// Passes the queued events of the rooms to the other subsystems.
@@ -171,10 +171,10 @@ impl RoomServices {
             match &event {
                 // A private room whose key this node lacks is not looked up in the DHT. Its DHT key would be
                 // that of the public room with the same name.
-                RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
+                RoomEvent::Joined(room) if self.rooms.membership().privacy().is_keyless(room) => {}
                 RoomEvent::Joined(room) => {
                     relay_roles::update_members(&self.rooms, node.swarm);
-                    node.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
+                    node.dht.on_joined(room, &self.rooms.membership().privacy().meeting_point(room), now);
                 }
                 RoomEvent::Left(room) => {
                     relay_roles::update_members(&self.rooms, node.swarm);
@@ -196,7 +196,7 @@ impl RoomServices {
             node.connections.on_room(event, &self.rooms, node.swarm, now);
         }
         // The member list of a private room may have changed.
-        if self.rooms.membership_mut().take_roster_changed() {
+        if self.rooms.membership_mut().privacy_mut().take_roster_changed() {
             node.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.drop_mail_for_removed();
             relay_roles::update_members(&self.rooms, node.swarm);

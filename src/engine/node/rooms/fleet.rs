@@ -103,7 +103,7 @@ impl RoomServices {
         node.ask_peers_for_stun();
         if !is_only_leaf {
             for peer in node.swarm.connected_peers() {
-                self.rooms.membership_mut().on_private_peer(*peer);
+                self.rooms.membership_mut().private_mut().on_peer(*peer);
             }
         }
     }
@@ -453,7 +453,7 @@ impl RoomServices {
             room_existed,
             issue,
         };
-        let keys_written = Vec::from_iter(self.rooms.membership_mut().keys_written());
+        let keys_written = Vec::from_iter(self.rooms.membership_mut().privacy_mut().keys_written());
         let channel = self.after_hub_file(keys_written, client.channel());
         reply(&self.after_writes(channel, node), Ok(answer));
         Ok(())
@@ -509,7 +509,7 @@ impl RoomServices {
         let mut nodes = vec![(membership.local(), Some(membership.nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {
-                nodes.push((*peer, membership.name_of(peer)));
+                nodes.push((*peer, membership.names().name_of(peer)));
             }
         };
         match &**fleet {
@@ -527,7 +527,7 @@ impl RoomServices {
             }
             named => {
                 for grantee in named {
-                    for peer in &membership.peers_of(grantee) {
+                    for peer in &membership.privacy().peers_of(grantee) {
                         add(peer);
                     }
                 }

@@ -14,7 +14,7 @@ use crate::{
         model::{Invitation, Nick},
     },
     engine::{
-        api::{Handle, advice::NOTHING_TO_DO},
+        api::{EventBus, Handle, advice::NOTHING_TO_DO},
         directory::leaves::{LeafEntry, LeafList},
         leaves::{Event, Leaves},
         node::behaviour::Behaviour,
@@ -84,7 +84,7 @@ impl LeafLinks {
     /// Whether the connection to a peer needs no discovery. That is so if this node is nothing but a leaf, or
     /// if the peer is a leaf of this hub and no member of its rooms.
     pub(super) fn skips_discovery(&self, peer: &PeerId, rooms: &Rooms) -> bool {
-        self.is_only_leaf() || (self.has_leaf(peer) && !rooms.membership().lists(peer))
+        self.is_only_leaf() || (self.has_leaf(peer) && !rooms.membership().privacy().lists(peer))
     }
 
     fn has_leaf(&self, peer: &PeerId) -> bool {
@@ -152,9 +152,9 @@ impl LeafLinks {
     }
 
     /// Reports to the MQTT server which links are up, if a report is due.
-    pub(super) fn report_links(&mut self, rooms: &Rooms, now: Instant) {
+    pub(super) fn report_links(&mut self, rooms: &Rooms, event_bus: &EventBus, now: Instant) {
         if let Some(leaves) = self.leaves.get() {
-            self.reports.poll(leaves, rooms, now);
+            self.reports.poll(leaves, rooms, event_bus, now);
         }
     }
 
@@ -200,7 +200,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        engine::{api::EventBus, node::tests::rooms},
+        engine::node::tests::rooms,
         net::protocols::streams,
         tests::{addr, room},
     };

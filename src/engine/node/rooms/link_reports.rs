@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::engine::{
+    api::EventBus,
     leaves::{Event, Leaves},
     rooms::Rooms,
 };
@@ -52,7 +53,7 @@ impl LinkReports {
     }
 
     /// Reports the states of the links if they may have changed, and if this node runs an MQTT server.
-    pub(super) fn poll(&mut self, leaves: &Leaves, rooms: &Rooms, now: Instant) {
+    pub(super) fn poll(&mut self, leaves: &Leaves, rooms: &Rooms, event_bus: &EventBus, now: Instant) {
         // The broker's room is the room that the MQTT server serves.
         let Some(room) = rooms.membership().broker_room() else { return };
         let summary = Some(Summary {
@@ -69,7 +70,7 @@ impl LinkReports {
         if self.next_report_at.is_some_and(|due| due <= now) {
             self.next_report_at = None;
             self.reported_at = Some(now);
-            rooms.membership().report_links(leaves.link_states(room, rooms));
+            event_bus.set_links(leaves.link_states(room, rooms));
         }
     }
 }

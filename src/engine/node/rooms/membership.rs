@@ -61,7 +61,7 @@ impl RoomServices {
         // must not fall back to the public lobby.
         let must_avoid_lobby = has_default_rooms
             && node.choices.remembered().is_unattended()
-            && self.rooms.membership().has_private();
+            && self.rooms.membership().privacy().has_any();
         let is_lobby_new =
             has_default_rooms && config.rooms.iter().all(|room| self.rooms.membership().is_new_public(room));
         let why_no_rooms = empty_file_complaint(config, &self.rooms)
@@ -88,7 +88,7 @@ impl RoomServices {
         // refused is not remembered, since its name alone would lead to a public room.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
-                if !self.rooms.membership().is_keyless(room) {
+                if !self.rooms.membership().privacy().is_keyless(room) {
                     node.choices.remember_room(room, rooms);
                 }
             }
@@ -176,7 +176,7 @@ impl RoomServices {
     /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config, node: &mut Parts<'_>) {
         match self.join_configured(room, config, node) {
-            Ok(()) if self.rooms.membership().is_keyless(room) => {}
+            Ok(()) if self.rooms.membership().privacy().is_keyless(room) => {}
             Ok(()) => node.choices.remember_room(room, self.rooms.membership().room_names()),
             Err(why) => {
                 node.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
@@ -200,11 +200,11 @@ impl RoomServices {
                 let is_new = !rooms.membership().is_private(room);
                 let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
                     if matches!(refusal, Refusal::Expired(_)) {
-                        rooms.membership_mut().retry_when_clock_is_set(room, secret);
+                        rooms.membership_mut().admissions_mut().on_refused(room, secret);
                     }
                 })?;
                 if is_new {
-                    rooms.membership_mut().warn_unless_stored(room);
+                    rooms.membership_mut().privacy_mut().warn_unless_stored(room);
                 }
                 Ok(())
             }),
@@ -223,7 +223,7 @@ impl RoomServices {
     /// Joins a room by its name, without remembering it for the next start.
     pub(super) fn join(&mut self, room: Room, node: &mut Parts<'_>) -> Result<(), Refusal> {
         self.in_rooms(node, |rooms, cx| rooms.join_room(room.clone(), cx))?;
-        self.rooms.membership_mut().note_public(&room);
+        self.rooms.membership_mut().privacy_mut().note_public(&room);
         Ok(())
     }
 
@@ -288,7 +288,7 @@ impl RoomServices {
         };
         self.answer_when_stored(AwaitedFile::PrivateRooms, self.joined_answer(room), channel, node);
         // The event that the room has opened waits for the key file too, so that the answer comes first.
-        self.rooms.membership_mut().open_when_stored();
+        self.rooms.membership_mut().private_mut().open_when_stored();
         Ok(())
     }
 
@@ -465,8 +465,11 @@ impl RoomServices {
             self.on_chosen(&room, node);
         }
         // A keeper stores a room's history without reading it, and does not even learn the room's name.
-        let room =
-            if role == Some(Role::Keeper) { self.rooms.membership().name_at_keeper(&room) } else { room };
+        let room = if role == Some(Role::Keeper) {
+            self.rooms.membership().privacy().name_at_keeper(&room)
+        } else {
+            room
+        };
         let local = *node.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
         let mut addrs = node.connectivity().addresses_for_users();
@@ -519,7 +522,7 @@ impl RoomServices {
     /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
     /// learns the rooms.
     pub(super) fn after_writes(&mut self, client: Reply, node: &mut Parts<'_>) -> Reply {
-        node.choices.after_writes(client, self.rooms.membership_mut().keys_written())
+        node.choices.after_writes(client, self.rooms.membership_mut().privacy_mut().keys_written())
     }
 
     /// Sends an answer when `file` is written, and the files from which a restart learns the rooms.
@@ -540,17 +543,21 @@ impl RoomServices {
         let directory = self.directory();
         let peer = if is_muted { directory.peer_to_mute(name) } else { directory.peer_to_unmute(name) }?;
         let leaf_name = directory.leaf_name(&peer);
-        let membership = self.rooms.membership_mut();
-        let answer = if is_muted { membership.mute_peer(peer) } else { membership.unmute_peer(peer) }?;
+        let moderation = self.rooms.membership_mut().moderation_mut();
+        if is_muted {
+            moderation.mute(peer)?;
+        } else {
+            moderation.unmute(&peer)?;
+        }
         self.review_muted_leaves();
-        let answer = leaf_name.map_or(answer, |name| Answer::Peer(peer, Some(name)));
+        let answer = Answer::Peer(peer, leaf_name.or_else(|| self.rooms.membership().names().nick_of(&peer)));
         self.answer_when_stored(AwaitedFile::Muted, answer, client.channel(), node);
         Ok(())
     }
 
     pub(crate) fn list_muted(&mut self) -> Result<Answer, Refusal> {
         require(features::MODERATION)?;
-        let mut peers = self.rooms.membership().muted_peers();
+        let mut peers = self.rooms.membership().names().muted_peers();
         for (peer, nick) in &mut peers {
             *nick = nick.take().or_else(|| self.directory().leaf_name(peer));
         }
@@ -561,7 +568,7 @@ impl RoomServices {
     pub(super) fn review_muted_leaves(&mut self) {
         if features::LEAVES.is_built {
             let leaves = self.directory().muted_leaves();
-            self.rooms.membership_mut().set_muted_leaves(leaves);
+            self.rooms.membership_mut().moderation_mut().set_muted_leaves(leaves);
         }
     }
 
@@ -629,7 +636,8 @@ impl RoomServices {
         let result = self.in_rooms(node, |rooms, cx| {
             if deletes { rooms.delete_room(room, cx) } else { rooms.leave_room(room, cx) }
         });
-        let keys_written = if is_private { self.rooms.membership_mut().keys_written() } else { None };
+        let keys_written =
+            if is_private { self.rooms.membership_mut().privacy_mut().keys_written() } else { None };
         let answer = node.choices.once_stored(answer, keys_written);
         match result {
             Ok(()) if deletes => self.rooms.answer_when_committed(Answer::Forgotten(unshared), answer),

@@ -55,7 +55,7 @@ impl RoomServices {
 
     /// Returns the pending write of the file of private rooms.
     pub(crate) fn keys_written(&mut self) -> Option<Written> {
-        self.rooms.membership_mut().keys_written()
+        self.rooms.membership_mut().privacy_mut().keys_written()
     }
 
     pub(crate) fn revoke_unused_invitation(&mut self, room: &Room, id: InvitationId) {
@@ -104,7 +104,7 @@ impl RoomServices {
             self.rooms.on_paired(secret.room, *node.swarm.local_peer_id());
         }
         let room = self.accept(invitation, node)?;
-        self.rooms.membership_mut().open_when_stored();
+        self.rooms.membership_mut().private_mut().open_when_stored();
         Ok(room)
     }
 }

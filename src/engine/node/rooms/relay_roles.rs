@@ -17,7 +17,7 @@ pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behavio
     }
     let role = if behaviour.is_family_relay() {
         role_in_family(&peer, rooms)
-    } else if rooms.membership().lists(&peer) {
+    } else if rooms.membership().privacy().lists(&peer) {
         // Only the circuits of invited peers depend on the rooms.
         Role::Member(Vec::new())
     } else {
@@ -31,7 +31,7 @@ fn role_in_family(peer: &PeerId, rooms: &Rooms) -> Role {
     let membership = rooms.membership();
     let mut member_of = Vec::new();
     let mut invited_to = Vec::new();
-    for access in membership.open_private_rooms() {
+    for access in membership.privacy().open_rooms() {
         if access.is_listed_or_ephemeral(peer) || access.grants(peer) {
             member_of.push(*access.id());
         } else if access.is_lasting_member(peer) {
@@ -39,7 +39,7 @@ fn role_in_family(peer: &PeerId, rooms: &Rooms) -> Role {
             invited_to.push(*access.id());
         }
     }
-    if !member_of.is_empty() || membership.contact_name(peer).is_some() {
+    if !member_of.is_empty() || membership.names().contact_name(peer).is_some() {
         Role::Member(member_of)
     } else if !invited_to.is_empty() {
         Role::Invited(invited_to)

@@ -84,7 +84,7 @@ impl RoomServices {
 
     /// Returns the writes of the files that a removal has changed.
     pub(crate) fn removal_writes(&mut self, removal: &Removal) -> Vec<Written> {
-        let mut writes = Vec::from_iter(self.rooms.membership_mut().keys_written());
+        let mut writes = Vec::from_iter(self.rooms.membership_mut().privacy_mut().keys_written());
         if removal.rooms.iter().any(|answer| matches!(answer.change, RosterChange::Leaves { .. })) {
             writes.extend(self.leaves.get_mut().map(|leaves| leaves.hub.save().written()));
         }
@@ -121,7 +121,7 @@ impl RoomServices {
     /// Whether this node owns a room. For a remote client, the node must also be in that room at present.
     fn may_remove_from(&self, room: &Room, origin: Origin) -> bool {
         let membership = self.rooms.membership();
-        membership.own_role(room) == Some(Role::Owner)
+        membership.privacy().own_role(room) == Some(Role::Owner)
             && (origin == Origin::Local || membership.room_names().contains(room))
     }
 

@@ -197,11 +197,11 @@ impl RoomServices {
     pub(super) fn drop_mail_for_removed(&mut self) {
         let Some(mail) = self.mail.get_mut() else { return };
         let rooms = &self.rooms;
-        let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
+        let is_removed = |peer: &PeerId| rooms.membership().names().is_removed_device(peer);
         mail.expire_messages_to(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
         let addressed = self.seen.all.iter().filter(|known| known.is_addressed).map(|known| known.peer);
         for peer in Vec::from_iter(addressed) {
-            if rooms.membership().is_former_member(&peer) {
+            if rooms.membership().privacy().is_former_member(&peer) {
                 self.seen.unaddress(&peer);
             }
         }
@@ -281,7 +281,7 @@ impl RoomServices {
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         // A stored code of the first format is not bound to the key of the room's first owners, so it cannot
         // expose a peer that claims another first key.
-        let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
+        let is_old_code = !self.rooms.membership().private().is_code_bound(&room, code);
         Ok(RosterAnswer {
             roster,
             fleet: Default::default(),

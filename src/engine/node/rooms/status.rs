@@ -25,7 +25,7 @@ impl RoomServices {
             leaf_alerts: advice_on_leaves(&leaves),
             leaf_links: [false, true].map(|is_host_down| self.leaves.advice(is_host_down)),
         };
-        (Neglected { unjoined: membership.unjoined_private_rooms(), leaves }, findings)
+        (Neglected { unjoined: membership.privacy().unjoined(), leaves }, findings)
     }
 
     /// Returns how far back the history of each room reaches.

@@ -189,7 +189,7 @@ impl Intake {
             shared.clocks.hybrid_mut().on_envelope(*author, from, (*time, header));
             // Announcements were held back while this node did not know the time.
             if was_unsure && !shared.clocks.hybrid().is_unsure() {
-                shared.membership.announce_soon(shared.clocks.now());
+                shared.membership.joined_mut().announce_soon(shared.clocks.now());
             }
             // The message has moved this node's clock far, so all histories are compared again.
             if !shared.clocks.time().is_near(time_before, limits::STALE_AFTER) {
@@ -217,7 +217,7 @@ impl Intake {
                 shared.clocks.hybrid_mut().follow(envelope.time);
                 // The clock was far behind, so peers took this node's announcement for an old one. Repeat it.
                 if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > clock_before {
-                    shared.membership.announce_soon(shared.clocks.now());
+                    shared.membership.joined_mut().announce_soon(shared.clocks.now());
                 }
             }
             Freshness::Stale => {

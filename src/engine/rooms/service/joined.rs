@@ -6,7 +6,7 @@ mod own_status;
 mod presence;
 mod subscription;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use libp2p::PeerId;
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The joined rooms, by name and in order.
-pub(super) struct JoinedRooms {
+pub(crate) struct JoinedRooms {
     /// The states are boxed, so that the unused entries of the table take little memory.
     rooms: Box<LinearMap<Room, Box<JoinedRoom>, { ROOMS }>>,
     /// The names in the order of joining. A message that names no room goes to the first.
@@ -120,6 +120,60 @@ impl JoinedRooms {
         }
         let (room, _) = self.iter().find(|(_, state)| state.subscription.is_former(topic))?;
         Some((room.clone(), Source::FormerTopic))
+    }
+
+    /// Whether a peer is online in any joined room.
+    pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
+        self.values().any(|state| state.members().member(peer).is_some())
+    }
+
+    /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
+    pub(crate) fn announce_soon(&mut self, now: Instant) {
+        for state in self.values_mut() {
+            state.presence.announcer_mut().answer(now, Duration::ZERO);
+        }
+    }
+
+    /// Schedules an announcement in each room. See [`Presence::announce_in_turn`].
+    pub(crate) fn announce_in_turn(&mut self, now: Instant) {
+        for state in self.values_mut() {
+            state.presence.announce_in_turn(now);
+        }
+    }
+
+    /// Begins to doubt a peer in all rooms, because its heartbeat or its answer to a ping is overdue.
+    pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
+        for state in self.values_mut() {
+            state.presence.on_silent(peer, now);
+        }
+    }
+
+    /// Stops doubting a peer that has answered this node directly.
+    pub(crate) fn on_alive(&mut self, peer: &PeerId) {
+        for state in self.values_mut() {
+            state.presence.on_alive(peer);
+        }
+    }
+
+    /// Takes the counts of doubts that turned out to be needless, and returns the greatest count of any room.
+    pub(crate) fn take_false_suspicions(&mut self) -> u8 {
+        self.values_mut().map(|state| state.presence.take_false_suspicions()).max().unwrap_or(0)
+    }
+
+    /// Takes the neighbours that have to be pinged, of all rooms.
+    pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
+        let mut all = Vec::new();
+        for state in self.values_mut() {
+            all.append(&mut state.presence.take_doubted_neighbours());
+        }
+        all
+    }
+
+    /// Sets how long doubted members have to answer, in all rooms. See [`Presence::set_patience`].
+    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
+        for state in self.values_mut() {
+            state.presence.set_patience(patience);
+        }
     }
 
     /// Removes the members that have been silent for long, and calls `on_left` for each. Returns `false` if

@@ -120,8 +120,8 @@ impl Rooms {
     pub(crate) fn take_recovered(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
         self.sending.take_recovered();
         let membership = &mut self.shared.membership;
-        membership.take_recovered();
-        if !membership.privacy_mut().private_rooms.take_recovered() {
+        membership.moderation_mut().take_recovered();
+        if !membership.privacy_mut().take_recovered() {
             return Vec::new();
         }
         let mut left_rooms: Vec<Room> =
@@ -192,13 +192,16 @@ impl Rooms {
         self.shared.log.take_forgotten()
     }
 
-    /// Checks that this node can have a private room of a name. The private room replaces the history of a
-    /// public room of that name, so that history must be empty.
+    /// Checks that this node can have a private room of a name. The node must not be in a public room of that
+    /// name. The private room replaces the history of such a room, so that history must be empty.
     fn check_private(&self, name: &Room) -> Result<(), Refusal> {
-        self.shared.membership.check_private(name)?;
-        let log = &self.shared.log;
+        let Shared { membership, log, .. } = &self.shared;
+        if membership.is_plain() {
+            return Err(Refusal::PlainOnly);
+        }
+        let is_in_public = membership.joined().contains_key(name) && !membership.privacy().was_private(name);
         let has_history = log.has_left_public(name) && log.may_have_messages(name);
-        if !self.shared.membership.is_private(name) && (has_history || log.extent(name).queued > 0) {
+        if is_in_public || (!membership.is_private(name) && (has_history || log.extent(name).queued > 0)) {
             return Err(Refusal::NameTaken(name.clone()));
         }
         Ok(())
@@ -255,7 +258,7 @@ impl Rooms {
             return Err(Refusal::NotBuilt(features::LEAVES.noun));
         }
         self.check_private(name)?;
-        let was_keyless = self.shared.membership.is_keyless(name);
+        let was_keyless = self.shared.membership.privacy().is_keyless(name);
         // The time against which the invitation's expiry is checked.
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
         let local_name = self.shared.membership.privacy_mut().private_rooms.redeem(name, secret, time)?;
@@ -293,7 +296,7 @@ impl Rooms {
         // Without a role, no private room is created. A room that this node does not know is then either
         // keyless or public.
         if role.is_none() && !self.shared.membership.knows_private_room(name) {
-            if self.shared.membership.is_keyless(name) {
+            if self.shared.membership.privacy().is_keyless(name) {
                 return Err(self.shared.membership.privacy().why_closed(name));
             }
             if guest.is_some() || terms.differ_from_default() {
@@ -321,7 +324,7 @@ impl Rooms {
         name: &Room,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let was_keyless = self.shared.membership.is_keyless(name);
+        let was_keyless = self.shared.membership.privacy().is_keyless(name);
         // If only the name is still recorded, this node has lost the room's key. Creating the room again
         // would make a different one, without the members.
         let has_lost_key = was_keyless && self.shared.membership.privacy().is_name_recorded(name);
@@ -361,7 +364,7 @@ impl Rooms {
             )),
             refusal => refusal,
         })?;
-        let was_keyless = self.shared.membership.is_keyless(name);
+        let was_keyless = self.shared.membership.privacy().is_keyless(name);
         self.shared.membership.privacy_mut().private_rooms.open_by_code(name, code)?;
         self.shared.membership.introduce_self(name);
         self.join_private(name, was_keyless, cx)

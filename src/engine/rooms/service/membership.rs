@@ -13,7 +13,7 @@
 //! - [`Outlet`]: the events for the frontends and the rest of the node.
 //!
 //! The methods of `Membership` pass each event to the components that it concerns, and report what has
-//! changed.
+//! changed. A caller that needs only one component borrows it, and asks it directly.
 
 mod admissions;
 mod exclusion;
@@ -44,11 +44,7 @@ use crate::{
     base::{
         features::{self, Optional},
         logs,
-        model::{
-            Nick, Room,
-            leaf::{LeafRoom, LinkState},
-            spelling,
-        },
+        model::{Nick, Room, leaf::LeafRoom, spelling},
     },
     engine::{
         api::{Event, EventBus, Refusal},
@@ -188,7 +184,7 @@ impl Membership {
 
     /// Warns the user if a room that was just joined may not be the intended one.
     fn warn_if_unintended(&mut self, room: &Room, is_private: bool) {
-        if self.is_keyless(room) {
+        if self.privacy.is_keyless(room) {
             self.outlet.warn(self.privacy.why_closed(room).to_string());
         }
         if let Some(warning) = self.privacy.lookalike_warning(room, self.joined.names()) {
@@ -216,12 +212,6 @@ impl Membership {
     pub(crate) fn move_to_front(&mut self, front_rooms: &[Room]) {
         self.joined.move_to_front(front_rooms);
         self.report_room_list();
-    }
-
-    /// Remembers that a room is public. Does nothing for a private room. Call it when the user has joined the
-    /// room, and not for a visit.
-    pub(crate) fn note_public(&mut self, room: &Room) {
-        self.privacy.note_public(room);
     }
 
     /// Records whether the lobby was chosen explicitly by an option or a `join`.
@@ -345,24 +335,9 @@ impl Membership {
         self.privacy.is_private(room)
     }
 
-    /// Returns the private rooms whose keys this node has, but which it has not joined.
-    pub(crate) fn unjoined_private_rooms(&self) -> Vec<Room> {
-        self.privacy.private_rooms.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
-    }
-
-    /// Whether this node has a private room, or may have had one.
-    pub(crate) fn has_private(&self) -> bool {
-        self.privacy.has_any()
-    }
-
     /// Whether this node already knows a private room of this name.
     pub(crate) fn knows_private_room(&self, room: &Room) -> bool {
         self.privacy.private_rooms.has(room)
-    }
-
-    /// Whether a room counts as private although this node has neither a key nor an invitation for it.
-    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
-        self.privacy.is_keyless(room)
     }
 
     /// Whether this node is a keeper of a room.
@@ -373,18 +348,6 @@ impl Membership {
     /// Whether this node is a member of a room that has a keeper.
     pub(crate) fn has_keeper(&self, room: &Room) -> bool {
         self.privacy.private_rooms.get(room).is_some_and(|access| access.has_keeper())
-    }
-
-    /// Returns the name under which members of a room find each other in the DHT. The name does not change
-    /// with the key.
-    pub(crate) fn meeting_point(&self, room: &Room) -> Room {
-        self.privacy.private_rooms.meeting_point(room).unwrap_or_else(|| room.clone())
-    }
-
-    /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
-    pub(crate) fn name_at_keeper(&self, room: &Room) -> Room {
-        let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
-        format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
     }
 
     /// Returns this node's proof to `peer` that this node may exchange a room's messages, together with the
@@ -415,14 +378,13 @@ impl Membership {
         &self.privacy.private_rooms
     }
 
+    pub(crate) fn private_mut(&mut self) -> &mut PrivateRooms {
+        &mut self.privacy.private_rooms
+    }
+
     /// Whether rooms carry bare text instead of envelopes.
     pub(super) fn is_plain(&self) -> bool {
         self.is_plain
-    }
-
-    /// Whether this node is an MQTT broker of a room.
-    pub(super) fn is_broker(&self, room: &Room) -> bool {
-        self.broker_room() == Some(room)
     }
 
     /// Returns the room of this node's MQTT server, if it has one.
@@ -430,18 +392,17 @@ impl Membership {
         if features::MQTT.is_built { self.mqtt_room.as_ref() } else { None }
     }
 
-    /// Gives the MQTT server the states of all links in its room.
-    pub(crate) fn report_links(&self, links: Vec<LinkState>) {
-        self.event_bus().set_links(links);
-    }
-
     /// Returns the bus on which the frontends get their events.
     pub(super) fn event_bus(&self) -> &EventBus {
         self.outlet.event_bus()
     }
 
-    pub(super) fn joined(&self) -> &JoinedRooms {
+    pub(crate) fn joined(&self) -> &JoinedRooms {
         &self.joined
+    }
+
+    pub(crate) fn joined_mut(&mut self) -> &mut JoinedRooms {
+        &mut self.joined
     }
 
     pub(super) fn visits(&self) -> &Visits {
@@ -452,30 +413,23 @@ impl Membership {
         &mut self.visits
     }
 
-    pub(super) fn admissions_mut(&mut self) -> &mut Admissions {
+    pub(crate) fn admissions_mut(&mut self) -> &mut Admissions {
         &mut self.admissions
     }
 
-    pub(super) fn privacy(&self) -> &Privacy {
+    pub(crate) fn privacy(&self) -> &Privacy {
         &self.privacy
     }
 
-    pub(super) fn privacy_mut(&mut self) -> &mut Privacy {
+    pub(crate) fn privacy_mut(&mut self) -> &mut Privacy {
         &mut self.privacy
     }
 
-    /// Loads the muted peers and the names of rooms from files that could not be read at the start, but can
-    /// be now.
-    pub(super) fn take_recovered(&mut self) {
-        self.moderation.take_recovered();
-        self.privacy.take_recovered_names();
-    }
-
-    pub(super) fn moderation(&self) -> &Moderation {
+    pub(crate) fn moderation(&self) -> &Moderation {
         &self.moderation
     }
 
-    pub(super) fn moderation_mut(&mut self) -> &mut Moderation {
+    pub(crate) fn moderation_mut(&mut self) -> &mut Moderation {
         &mut self.moderation
     }
 }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The peers whose messages are hidden or ignored.
-pub(super) struct Moderation {
+pub(crate) struct Moderation {
     authors: Authors,
     muted: Muted,
     /// The rooms and names of this hub's muted leaves, whose messages the hub publishes as its own.
@@ -82,17 +82,22 @@ impl Moderation {
         self.muted.has(peer)
     }
 
+    /// Whether a peer is muted or denied.
+    pub(crate) fn is_silenced(&self, peer: &PeerId) -> bool {
+        self.is_muted(peer) || self.denies(peer)
+    }
+
     pub(super) fn muted(&self) -> impl Iterator<Item = &PeerId> {
         self.muted.iter()
     }
 
-    pub(super) fn mute(&mut self, peer: PeerId) -> Result<(), MuteError> {
+    pub(crate) fn mute(&mut self, peer: PeerId) -> Result<(), MuteError> {
         self.muted.insert(peer)?;
         logs::info!("muted {peer}");
         Ok(())
     }
 
-    pub(super) fn unmute(&mut self, peer: &PeerId) -> Result<(), MuteError> {
+    pub(crate) fn unmute(&mut self, peer: &PeerId) -> Result<(), MuteError> {
         if !self.muted.remove(peer) {
             return Err(MuteError::NotMuted(peer.to_base58()));
         }
@@ -105,7 +110,8 @@ impl Moderation {
         &self.muted.file
     }
 
-    pub(super) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
+    /// Replaces the list of this hub's muted leaves.
+    pub(crate) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
         self.muted_leaves = leaves;
     }
 

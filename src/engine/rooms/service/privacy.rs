@@ -4,6 +4,8 @@
 //! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
 //! typing error.
 
+mod rosters;
+
 use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
@@ -11,14 +13,14 @@ use libp2p::{PeerId, identity::Keypair};
 use super::clocks::Clocks;
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{
             Room, Timestamp,
             batch::{Batch, Origin},
             names::look,
             recovery_code::CodeGuard,
-            roster_name::RosterName,
         },
+        store::{StateFile, Written},
     },
     engine::{
         api::Refusal,
@@ -48,7 +50,8 @@ pub(crate) struct Privacy {
     /// The names of the private rooms as they are noted in files outside the state directory, for commands
     /// that cannot ask the node. They can outlast the keys.
     noted_names: NotedNames,
-    /// Joined rooms that were private when this node joined them.
+    /// Joined rooms that were private when this node joined them. They include each joined room that has keys
+    /// or an invitation, since a public room has to be left before its name can become private.
     joined_as_private: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
@@ -154,13 +157,13 @@ impl Privacy {
         Some(event)
     }
 
-    /// Returns whether a private room has had an event since the last call.
-    pub(super) fn take_roster_changed(&mut self) -> bool {
-        std::mem::take(&mut self.has_list_change)
+    /// Returns whether the member list of a private room may have changed since the last call.
+    pub(crate) fn take_roster_changed(&mut self) -> bool {
+        features::PRIVATE.is_built && std::mem::take(&mut self.has_list_change)
     }
 
     /// Returns whether a room was joined or left, or has had an event, since the last call.
-    pub(super) fn take_needs_fault_review(&mut self) -> bool {
+    pub(crate) fn take_needs_fault_review(&mut self) -> bool {
         std::mem::take(&mut self.needs_fault_review)
     }
 
@@ -176,6 +179,11 @@ impl Privacy {
     /// Whether this node is in a room that was private when it joined.
     pub(super) fn was_private(&self, room: &Room) -> bool {
         self.joined_as_private.contains(room)
+    }
+
+    /// Returns the private rooms whose keys this node has, but which it has not joined.
+    pub(crate) fn unjoined(&self) -> Vec<Room> {
+        self.private_rooms.names().filter(|room| !self.was_private(room)).cloned().collect()
     }
 
     /// Whether this node has recorded a name as private or as public. That says nothing about having a key.
@@ -197,7 +205,7 @@ impl Privacy {
     }
 
     /// Whether this node has a private room, or may have had one.
-    pub(super) fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.names.private().chain(&self.noted_names.lost).next().is_some()
             || self.private_rooms.lost_rooms_warning().is_some()
     }
@@ -248,7 +256,7 @@ impl Privacy {
     }
 
     /// Whether a room counts as private although this node has neither a key nor an invitation for it.
-    pub(super) fn is_keyless(&self, room: &Room) -> bool {
+    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
         self.is_private(room) && !self.private_rooms.has(room)
     }
 
@@ -310,7 +318,7 @@ impl Privacy {
 
     /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
     /// not for a visit.
-    pub(super) fn note_public(&mut self, room: &Room) {
+    pub(crate) fn note_public(&mut self, room: &Room) {
         if !self.is_private(room) {
             self.names.note(room, false);
         }
@@ -322,6 +330,18 @@ impl Privacy {
         if self.is_keyless(room) { None } else { self.private_rooms.topic(room) }
     }
 
+    /// Returns the name under which members of a room find each other in the DHT. The name does not change
+    /// with the key.
+    pub(crate) fn meeting_point(&self, room: &Room) -> Room {
+        self.private_rooms.meeting_point(room).unwrap_or_else(|| room.clone())
+    }
+
+    /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
+    pub(crate) fn name_at_keeper(&self, room: &Room) -> Room {
+        let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
+        format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
+    }
+
     /// Whether neighbours in a room have to prove that they are members. That is so in a private room, except
     /// at a keeper.
     pub(super) fn is_confidential(&self, room: &Room) -> bool {
@@ -331,27 +351,6 @@ impl Privacy {
     /// Whether this node is a keeper of a room.
     pub(super) fn is_keeper_of(&self, room: &Room) -> bool {
         self.private_rooms.get(room).is_some_and(Access::is_keeper)
-    }
-
-    /// Returns the name that a room's roster gives a device.
-    pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
-        self.private_rooms.get(room)?.name_of(peer)
-    }
-
-    /// Returns the roster name of a device in the first of the `joined` rooms that has one for it.
-    #[inline]
-    pub(super) fn device_name(&self, peer: &PeerId, joined: &[Room]) -> Option<&RosterName> {
-        if !features::PRIVATE.is_built {
-            return None;
-        }
-        joined.iter().find_map(|room| self.roster_name(room, peer))
-    }
-
-    /// Whether one of the `joined` rooms is private, and lists a peer or has it as an ephemeral member.
-    pub(super) fn lists(&self, peer: &PeerId, joined: &[Room]) -> bool {
-        joined.iter().any(|room| {
-            self.private_rooms.get(room).is_some_and(|access| access.is_listed_or_ephemeral(peer))
-        })
     }
 
     /// Whether a text contains a recovery code.
@@ -403,15 +402,32 @@ impl Privacy {
         !self.private_rooms.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
     }
 
-    /// Loads the file of room names if it could not be read at the start, but can be now.
-    pub(super) fn take_recovered_names(&mut self) {
+    /// Loads the files of names and keys that could not be read at the start, but can be now. Returns whether
+    /// it has loaded keys.
+    pub(super) fn take_recovered(&mut self) -> bool {
         self.names.take_recovered();
+        self.private_rooms.take_recovered()
     }
 
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();
         self.noted_names.save(self.names.private(), self.private_rooms.lost_rooms_warning().is_none());
+    }
+
+    /// Returns a handle that reports when the keys of private rooms are on the disk, or why they are not.
+    pub(crate) fn keys_written(&mut self) -> Option<Written> {
+        self.private_rooms.store().map(StateFile::written)
+    }
+
+    /// Logs a warning if the key of a room that the configuration has just added does not reach the disk.
+    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
+        let Some(file) = self.private_rooms.store() else { return };
+        file.when_written(Box::new(move |failure| {
+            if failure.is_some() {
+                logs::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
+            }
+        }));
     }
 
     /// Writes the names if they have changed, and waits for the disk.

@@ -439,7 +439,8 @@ impl Publisher {
         let time = clock.tick();
         run.begin_anew_if_needed(time, body.is_said(), endings, *steady);
         let clock_header = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
-        let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..clock_header };
+        let is_broker = membership.broker_room() == Some(room);
+        let mut header = Header { is_broker, place: run.place, ..clock_header };
         write_varints(&mut header.taken, taken_ms);
         // An announcement (`Here`) also reports on this node. A retained value, for which `retained` returns
         // the hash of its subject instead of 0, gets a version.

@@ -11,7 +11,10 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use crate::{
-    base::model::{Nick, OfflineAfter, Timestamp},
+    base::{
+        logs,
+        model::{Nick, OfflineAfter, Timestamp},
+    },
     engine::rooms::{
         envelope::Envelope,
         limits,
@@ -147,24 +150,21 @@ impl Presence {
     }
 
     /// Records the clock and the pulse of an announcement's author. `time` is the current time by this node's
-    /// clock.
+    /// clock. Warns once if the author's warren is too old.
     pub(crate) fn on_announcement(&mut self, envelope: &Envelope, time: Timestamp) {
-        let Envelope { author, header, .. } = envelope;
+        let Envelope { author, room, header, .. } = envelope;
         // Of the two nodes' values of `--offline-after`, the longer applies.
         let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
         let shown_time = header.shown_time(envelope.time);
         self.members.compare_clock(author, shown_time, time);
         let announced_at = self.members.to_own_clock(author, shown_time);
         self.members.announced(author, announced_at, pulse);
-    }
-
-    /// Records a member whose warren is too old. Returns whether the user has yet to be warned of it.
-    pub(crate) fn note_outdated(&mut self, peer: PeerId) -> bool {
-        let is_new = self.outdated.len() < OUTDATED_MEMBERS && !self.outdated.contains(&peer);
-        if is_new {
-            self.outdated.push(peer);
+        // A member that does not number its own messages cannot read batches either.
+        let is_outdated = header.place.run == 0;
+        if is_outdated && self.outdated.len() < OUTDATED_MEMBERS && !self.outdated.contains(author) {
+            self.outdated.push(*author);
+            logs::warn!("the warren of {author} in '{room}' is too old, and may miss messages; upgrade it");
         }
-        is_new
     }
 
     /// Takes the member that the full table has dropped for the latest newcomer, with its nickname.

@@ -83,10 +83,13 @@ impl Admissions {
         clocks.hybrid().now()
     }
 
-    /// Remembers an invitation that was refused as expired, in place of the room's earlier one.
-    pub(super) fn on_refused(&mut self, room: &Room, secret: &Secret) {
-        self.refused_as_expired.retain(|(other, _)| other != room);
-        self.refused_as_expired.push((room.clone(), secret.clone()));
+    /// Remembers an invitation that was refused as expired, in place of the room's earlier one. It is tried
+    /// again if the clock is set back.
+    pub(crate) fn on_refused(&mut self, room: &Room, secret: &Secret) {
+        if features::PRIVATE.is_built {
+            self.refused_as_expired.retain(|(other, _)| other != room);
+            self.refused_as_expired.push((room.clone(), secret.clone()));
+        }
     }
 
     /// Takes the refused invitations that are valid at `time`. Also forgets those for whose room `is_needed`

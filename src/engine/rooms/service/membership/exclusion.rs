@@ -14,7 +14,7 @@ use crate::{
         model::{Room, Secret},
     },
     engine::{
-        api::{Event, Refusal},
+        api::Event,
         rooms::{
             private::{Admission, ClockReading, Hold, limits},
             service::clocks::Clocks,
@@ -102,18 +102,6 @@ impl Membership {
         })
     }
 
-    /// Checks that this node can have a private room of a name. The node must not be in a public room of that
-    /// name.
-    pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
-        if self.is_plain() {
-            return Err(Refusal::PlainOnly);
-        }
-        if self.joined.contains_key(name) && !self.privacy.was_private(name) {
-            return Err(Refusal::NameTaken(name.clone()));
-        }
-        Ok(())
-    }
-
     /// Returns why this node may not write in a room, or `None` if the room admits this node, is public, or
     /// is closed.
     pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
@@ -151,11 +139,6 @@ impl Membership {
         }
     }
 
-    /// Whether a room was joined or left, or has a new notice, since the last call.
-    pub(crate) fn take_needs_fault_review(&mut self) -> bool {
-        self.privacy.take_needs_fault_review()
-    }
-
     /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
         let mut closed = Vec::new();
@@ -168,7 +151,7 @@ impl Membership {
                 unverified_keys
                     .push((room.to_string(), describe_unverified_key(room, access.recovery_key().is_some())));
             }
-            if self.is_keyless(room) || self.privacy.private_rooms.why_refused(room).is_some() {
+            if self.privacy.is_keyless(room) || self.privacy.private_rooms.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
                 let list = match exclusion {
@@ -201,14 +184,7 @@ impl Membership {
         faults!(faults, Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
     }
 
-    /// Remembers an invitation that seems expired, so that it is tried again if the clock is set back.
-    pub(crate) fn retry_when_clock_is_set(&mut self, room: &Room, secret: &Secret) {
-        if features::PRIVATE.is_built {
-            self.admissions.on_refused(room, secret);
-        }
-    }
-
-    /// Takes the invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
+    /// Takes the invitations that were refused as expired, and are worth another try now.
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
         let is_needed =
             |room: &Room| self.joined.contains_key(room) && self.privacy.private_rooms.get(room).is_none();

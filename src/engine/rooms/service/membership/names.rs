@@ -5,7 +5,7 @@
 //! name is *marked* if it looks like somebody else's, so that frontends can show the difference. Names are
 //! compared by their *look*, a hash that is the same for names which a reader could confuse.
 //!
-//! `Membership` owns [`Names`], and passes it the joined rooms and their rosters.
+//! [`Names`] has the names that must not be imitated, and [`PeerNames`] compares a peer's name with them.
 
 use libp2p::PeerId;
 
@@ -15,17 +15,17 @@ use crate::{
         model::{
             Nick, Room,
             names::{Look, look_of},
-            roster_name::composed,
+            roster_name::{RosterName, composed},
         },
     },
     engine::{
-        rooms::service::{joined::JoinedRooms, privacy::Privacy},
+        rooms::service::{joined::JoinedRooms, moderation::Moderation, privacy::Privacy},
         settings::contacts::Contact,
     },
 };
 
 /// The names that other peers must not imitate: this node's, its contacts', and those in the rosters.
-pub(super) struct Names {
+pub(crate) struct Names {
     local: PeerId,
     /// This node's nickname.
     nick: Nick,
@@ -69,7 +69,7 @@ impl Names {
     }
 
     /// Replaces the list of contacts.
-    pub(super) fn set_contacts(&mut self, contacts: &[Contact]) {
+    pub(crate) fn set_contacts(&mut self, contacts: &[Contact]) {
         self.has_contact_change = true;
         self.contacts.clear();
         for Contact { peer, name, .. } in contacts {
@@ -78,20 +78,8 @@ impl Names {
     }
 
     /// Returns whether the contacts were replaced since the last call.
-    pub(super) fn take_contacts_changed(&mut self) -> bool {
+    pub(crate) fn take_contacts_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_contact_change)
-    }
-
-    /// Returns the name that the user has given to a peer, if the peer is a contact.
-    #[inline]
-    pub(super) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {
-        self.contacts().iter().find(|contact| contact.peer == *peer).map(|contact| contact.name.clone())
-    }
-
-    /// Returns the contact whose name looks like `name`.
-    #[inline]
-    pub(super) fn contact_called(&self, name: &Nick) -> Option<PeerId> {
-        if features::PAIRING.is_built { self.contact_by_look(look_of(name)) } else { None }
     }
 
     /// Collects the names in the rosters of the `joined` rooms.
@@ -109,102 +97,150 @@ impl Names {
         }
         self.roster_looks = roster_looks;
     }
+}
+
+/// A temporary view of the sources of names: the contacts, the rosters and the online members.
+pub(crate) struct PeerNames<'a> {
+    names: &'a Names,
+    joined: &'a JoinedRooms,
+    privacy: &'a Privacy,
+    moderation: &'a Moderation,
+}
+
+impl<'a> PeerNames<'a> {
+    pub(super) fn new(
+        names: &'a Names,
+        joined: &'a JoinedRooms,
+        privacy: &'a Privacy,
+        moderation: &'a Moderation,
+    ) -> Self {
+        PeerNames { names, joined, privacy, moderation }
+    }
+
+    /// Returns what the user calls a peer: its contact name, or else its name in a roster, or else its
+    /// nickname.
+    #[inline]
+    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
+        let listed = || Some(self.device_name(peer)?.whole().clone());
+        self.contact_name(peer).or_else(listed).or_else(|| self.nick_of(peer))
+    }
+
+    /// Returns the nickname that a peer uses in any room.
+    pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
+        self.joined.values().find_map(|state| state.members().member(peer)?.nick.clone())
+    }
+
+    /// Returns the name that the user has given to a peer, if the peer is a contact.
+    #[inline]
+    pub(crate) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {
+        self.contacts().iter().find(|contact| contact.peer == *peer).map(|contact| contact.name.clone())
+    }
+
+    /// Returns the contact whose name looks like `name`.
+    #[inline]
+    pub(crate) fn contact_called(&self, name: &Nick) -> Option<PeerId> {
+        if features::PAIRING.is_built { self.contact_by_look(look_of(name)) } else { None }
+    }
+
+    /// Returns the roster name of a device in the first joined room that has one for it.
+    #[inline]
+    pub(crate) fn device_name(&self, peer: &PeerId) -> Option<&'a RosterName> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        self.joined.names().iter().find_map(|room| self.privacy.roster_name(room, peer))
+    }
+
+    /// Whether a peer has a roster name, but no joined room lists it any more.
+    pub(crate) fn is_removed_device(&self, peer: &PeerId) -> bool {
+        self.device_name(peer).is_some() && !self.privacy.lists(peer)
+    }
+
+    /// Returns the person whose device a peer is, such as `ada` for the roster name `ada/phone`. The name is
+    /// marked if it belongs to somebody else in any private room, or if the device was removed.
+    #[inline]
+    pub(crate) fn person_of(&self, peer: &PeerId) -> Option<Nick> {
+        let person = self.device_name(peer)?.person();
+        let is_taken_in =
+            |room| self.privacy.is_private(room) && self.name_in(room, peer, person.clone()).is_taken();
+        let is_removed = !self.privacy.lists(peer);
+        Some(person.clone().marked(is_removed || self.joined.names().iter().any(is_taken_in)))
+    }
+
+    /// Returns the muted peers. A peer that is online in a room comes with its nickname.
+    pub(crate) fn muted_peers(&self) -> Vec<(PeerId, Option<Nick>)> {
+        self.moderation.muted().map(|peer| (*peer, self.nick_of(peer))).collect()
+    }
+
+    /// Returns the name to show for a peer in a room. A muted peer gets none, since it could use its nickname
+    /// as a message.
+    pub(crate) fn shown_in(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
+        let nick = nick?;
+        if self.moderation.is_muted(peer) { None } else { Some(self.name_in(room, peer, nick)) }
+    }
+
+    /// Returns the person of a peer, or else `nick`, marked if it belongs to somebody else in any room.
+    pub(crate) fn shown_in_any_room(&self, peer: &PeerId, mut nick: Nick) -> Nick {
+        if let Some(person) = self.person_of(peer) {
+            return person;
+        }
+        for room in self.joined.names() {
+            if !nick.is_taken() {
+                nick = self.name_in(room, peer, nick);
+            }
+        }
+        nick
+    }
 
     /// Returns the person that a room's roster gives for a peer, or else `nick`. The name is marked if it
     /// belongs to somebody else.
     #[inline]
-    pub(super) fn name_in(
-        &self,
-        room: &Room,
-        peer: &PeerId,
-        nick: Nick,
-        joined: &JoinedRooms,
-        privacy: &Privacy,
-    ) -> Nick {
+    pub(super) fn name_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
         if features::PRIVATE.is_built {
-            if let Some(name) = privacy.roster_name(room, peer) {
+            if let Some(name) = self.privacy.roster_name(room, peer) {
                 let person = name.person();
                 // A contact of the same name is no impostor if the roster has it as a device of the same
                 // person.
                 let is_other_person = |contact| {
-                    privacy.roster_name(room, &contact).is_none_or(|other| !other.is_of(person.as_str()))
+                    self.privacy.roster_name(room, &contact).is_none_or(|other| !other.is_of(person.as_str()))
                 };
                 return person.clone().marked(self.contact_called(person).is_some_and(is_other_person));
             }
             let is_in_roster = |(other, looks): &(Room, Vec<_>)| {
                 other == room && looks_of(&nick).iter().any(|look| looks.contains(look))
             };
-            if *peer != self.local && self.roster_looks.iter().any(is_in_roster) {
+            if *peer != self.names.local && self.names.roster_looks.iter().any(is_in_roster) {
                 return nick.marked(true);
             }
         }
-        self.nick_in(room, peer, nick, joined, privacy)
+        self.nick_in(room, peer, nick)
     }
 
     /// Returns `nick`, marked if it looks like the name of another contact, of this node, or of a member that
     /// used it first. The names in the roster are disregarded.
-    pub(super) fn nick_in(
-        &self,
-        room: &Room,
-        peer: &PeerId,
-        nick: Nick,
-        joined: &JoinedRooms,
-        privacy: &Privacy,
-    ) -> Nick {
+    pub(super) fn nick_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
         if !features::MODERATION.is_built {
             return nick;
         }
-        if *peer == self.local {
+        if *peer == self.names.local {
             return nick.marked(false);
         }
         let look = look_of(&nick);
         let is_taken = if let Some(contact) = self.contact_by_look(look) {
             contact != *peer
-        } else if look == self.own_look {
+        } else if look == self.names.own_look {
             true
         } else {
             // Who had the name first is judged by the online members, unless a private room has stored
             // otherwise.
-            let by_presence = joined.get(room).is_some_and(|state| state.members().is_taken(look, peer));
-            privacy.private_rooms.is_namesake(room, peer, &nick, by_presence)
+            let by_presence = self.joined.get(room).is_some_and(|state| state.members().is_taken(look, peer));
+            self.privacy.private_rooms.is_namesake(room, peer, &nick, by_presence)
         };
         nick.marked(is_taken)
     }
 
-    /// Returns the person of a device, for use outside any room. The name is marked if it belongs to somebody
-    /// else in any private room, or if the device was removed.
-    #[inline]
-    pub(super) fn person_of(&self, peer: &PeerId, joined: &JoinedRooms, privacy: &Privacy) -> Option<Nick> {
-        let rooms = joined.names();
-        let person = privacy.device_name(peer, rooms)?.person();
-        let is_taken_in = |room| {
-            privacy.is_private(room) && self.name_in(room, peer, person.clone(), joined, privacy).is_taken()
-        };
-        let is_removed = !privacy.lists(peer, rooms);
-        Some(person.clone().marked(is_removed || rooms.iter().any(is_taken_in)))
-    }
-
-    /// Returns the person of a peer, or else `nick`, marked if it belongs to somebody else in any room.
-    pub(super) fn name_in_any_room(
-        &self,
-        peer: &PeerId,
-        mut nick: Nick,
-        joined: &JoinedRooms,
-        privacy: &Privacy,
-    ) -> Nick {
-        if let Some(person) = self.person_of(peer, joined, privacy) {
-            return person;
-        }
-        for room in joined.names() {
-            if !nick.is_taken() {
-                nick = self.name_in(room, peer, nick, joined, privacy);
-            }
-        }
-        nick
-    }
-
     fn contacts(&self) -> &[ContactName] {
-        if features::PAIRING.is_built { &self.contacts } else { &[] }
+        if features::PAIRING.is_built { &self.names.contacts } else { &[] }
     }
 
     fn contact_by_look(&self, look: Look) -> Option<PeerId> {
@@ -241,6 +277,7 @@ mod tests {
         names: Names,
         joined: JoinedRooms,
         privacy: Privacy,
+        moderation: Moderation,
     }
 
     fn den() -> Room {
@@ -259,15 +296,21 @@ mod tests {
             let streams = Streams::new(Behaviour::default().control(), Arc::default());
             let mut joined = JoinedRooms::new(None, now);
             joined.insert(den(), JoinedRoom::new(None, None, now));
-            let privacy = Privacy::new(&Settings::in_memory(0), &key, &streams);
-            Node { local, names: Names::new(local, nick("ada")), joined, privacy }
+            let settings = Settings::in_memory(0);
+            let privacy = Privacy::new(&settings, &key, &streams);
+            let moderation = Moderation::new(&settings);
+            Node { local, names: Names::new(local, nick("ada")), joined, privacy, moderation }
+        }
+
+        fn view(&self) -> PeerNames<'_> {
+            PeerNames::new(&self.names, &self.joined, &self.privacy, &self.moderation)
         }
 
         /// Receives a message from a peer with a nickname. Returns whether the name is shown as marked.
         fn is_marked(&mut self, peer: PeerId, text: &str) -> bool {
             let sign = Sign { nick: &nick(text), is_chat: true, from: Ipv4Addr::LOCALHOST.into() };
             self.joined.get_mut(&den()).expect("the room").presence.on_message(peer, sign, Instant::now());
-            self.names.name_in(&den(), &peer, nick(text), &self.joined, &self.privacy).is_taken()
+            self.view().name_in(&den(), &peer, nick(text)).is_taken()
         }
     }
 
@@ -293,13 +336,13 @@ mod tests {
             addrs: Vec::new(),
         }]);
         assert_eq!([first, second].map(|peer| node.is_marked(peer, "bob")), [true, false]);
-        assert_eq!(node.names.contact_called(&nick("b0b")), Some(second));
+        assert_eq!(node.view().contact_called(&nick("b0b")), Some(second));
     }
 
     #[test]
     fn a_roster_name_overrides_the_nickname_and_is_taken_for_others() {
         let mut node = Node::new();
-        let Node { local, names, joined, privacy } = &mut node;
+        let Node { local, names, joined, privacy, .. } = &mut node;
         let name = "grace/phone".parse().expect("a roster name");
         let time = Timestamp::from_ms(1_790_000_000_000);
         privacy.private_rooms.create_room(&den(), time).expect("a new room");
@@ -309,9 +352,10 @@ mod tests {
                 Ok(())
             });
         renamed.expect("the node owns the room");
+        privacy.on_joined(&den(), true, Instant::now());
         names.review_rosters(joined.names(), privacy);
 
-        let shown = names.name_in_any_room(local, nick("ada"), joined, privacy);
+        let shown = node.view().shown_in_any_room(&node.local, nick("ada"));
         assert!(shown.as_str() == "grace" && !shown.is_taken());
         assert!(node.is_marked(PeerId::random(), "Grace"));
         assert!(!node.is_marked(PeerId::random(), "bob"));

@@ -14,7 +14,7 @@ use crate::{
     base::{
         features, logs,
         metrics::Validation,
-        model::{Nick, OfflineAfter, Room},
+        model::{Nick, Room},
     },
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
@@ -35,13 +35,6 @@ use crate::{
 };
 
 impl Membership {
-    /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
-    pub(crate) fn announce_soon(&mut self, now: Instant) {
-        for state in self.joined.values_mut() {
-            state.presence.announcer_mut().answer(now, Duration::ZERO);
-        }
-    }
-
     /// Whether this node will announce itself in some room at the next poll.
     pub(crate) fn is_announcement_due(&self, now: Instant) -> bool {
         !self.is_plain() && self.joined.values().any(|state| state.presence.announcer().is_due(now))
@@ -57,17 +50,11 @@ impl Membership {
         self.presence_mut(room).map(Presence::announcer_mut)
     }
 
-    /// Whether a peer is online in any joined room.
-    pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
-        self.joined.values().any(|state| state.members().member(peer).is_some())
-    }
-
     /// Describes each joined room and its online members, for frontends.
     pub(crate) fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
         let info = |room: &Room| {
             let members = self.members(room).into_iter().flat_map(Members::iter);
-            let nick_of =
-                |peer, nick: &Nick| self.names.name_in(room, peer, nick.clone(), &self.joined, &self.privacy);
+            let nick_of = |peer, nick: &Nick| self.names().name_in(room, peer, nick.clone());
             RoomInfo {
                 room: room.clone(),
                 is_private: self.is_private(room),
@@ -189,8 +176,10 @@ impl Membership {
             Body::Said(_) | Body::Here(..) => {
                 self.on_member_message(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.private_rooms.record_message(room, author, nick);
-                if !body.is_said() {
-                    self.on_announcement(envelope, clocks);
+                if !body.is_said()
+                    && let Some(presence) = self.presence_mut(room)
+                {
+                    presence.on_announcement(envelope, clocks.time());
                 }
                 self.promote_to_neighbour(room, *author, clocks, cx);
             }
@@ -227,17 +216,6 @@ impl Membership {
         true
     }
 
-    /// Passes an announcement to the room's [`Presence`], and warns if its author's warren is too old.
-    fn on_announcement(&mut self, envelope: &Envelope, clocks: &Clocks) {
-        let Envelope { author, room, header, .. } = envelope;
-        let Some(presence) = self.presence_mut(room) else { return };
-        presence.on_announcement(envelope, clocks.time());
-        // A member that does not number its own messages cannot read batches either.
-        if header.place.run == 0 && presence.note_outdated(*author) {
-            logs::warn!("the warren of {author} in '{room}' is too old, and may miss messages; upgrade it");
-        }
-    }
-
     /// Records a member's message, and notifies the frontends if the member is new or has a new nickname.
     fn on_member_message(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
         let nick = sign.nick.clone();
@@ -245,12 +223,12 @@ impl Membership {
         match presence.on_message(peer, sign, clocks.now()) {
             MemberChange::Joined => {
                 let evicted = presence.take_evicted();
-                let nick = self.shown_name(room, &peer, Some(nick));
+                let nick = self.names().shown_in(room, &peer, Some(nick));
                 self.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick });
                 on_evicted(self.event_bus(), room, evicted);
             }
             MemberChange::Renamed => {
-                if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
+                if let Some(nick) = self.names().shown_in(room, &peer, Some(nick)) {
                     self.event_bus().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
                 }
             }
@@ -261,12 +239,12 @@ impl Membership {
     /// Notifies the MQTT server whether the author of an announcement is a broker, too.
     fn note_broker(&mut self, envelope: &Envelope) {
         let Envelope { author, room, nick, header, .. } = envelope;
-        if !self.is_broker(room) {
+        if self.broker_room() != Some(room) {
             return;
         }
         // A broker is shown by its nickname, since one person may have several brokers.
         let name = (header.is_broker && !self.moderation.is_muted(author))
-            .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));
+            .then(|| self.names().nick_in(room, author, nick.clone()));
         self.event_bus().emit(Event::Broker(*author, name));
     }
 
@@ -295,7 +273,7 @@ impl Membership {
             && let Some(is_within_rate) = state.presence.on_typing_mark(author, now)
         {
             if is_within_rate && self.is_typing_enabled && !is_muted {
-                let nick = self.shown_name(room, author, Some(nick.clone()));
+                let nick = self.names().shown_in(room, author, Some(nick.clone()));
                 self.event_bus().emit(Event::RoomTyping { room: room.clone(), peer: *author, nick });
             }
             return if is_within_rate { Ok(()) } else { Err(Validation::Ignored) };
@@ -310,48 +288,6 @@ impl Membership {
             state.presence.answer_newcomer(now);
         }
         Ok(())
-    }
-
-    /// Begins to doubt a peer in all rooms, because its heartbeat or its answer to a ping is overdue.
-    pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
-        for state in self.joined.values_mut() {
-            state.presence.on_silent(peer, now);
-        }
-    }
-
-    /// Stops doubting a peer that has answered this node directly.
-    pub(crate) fn on_alive(&mut self, peer: &PeerId) {
-        for state in self.joined.values_mut() {
-            state.presence.on_alive(peer);
-        }
-    }
-
-    /// Takes the counts of doubts that turned out to be needless, and returns the greatest count of any room.
-    pub(crate) fn take_false_suspicions(&mut self) -> u8 {
-        self.joined.values_mut().map(|state| state.presence.take_false_suspicions()).max().unwrap_or(0)
-    }
-
-    /// Takes the neighbours that have to be pinged, of all rooms.
-    pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
-        let mut all = Vec::new();
-        for state in self.joined.values_mut() {
-            all.append(&mut state.presence.take_doubted_neighbours());
-        }
-        all
-    }
-
-    /// Schedules an announcement in each room. See [`Presence::announce_in_turn`].
-    pub(crate) fn announce_in_turn(&mut self, now: Instant) {
-        for state in self.joined.values_mut() {
-            state.presence.announce_in_turn(now);
-        }
-    }
-
-    /// Sets how long doubted members have to answer, in all rooms. See [`Presence::set_patience`].
-    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
-        for state in self.joined.values_mut() {
-            state.presence.set_patience(patience);
-        }
     }
 
     /// Records that this node has asked a room for some members, and removes the members that have not
@@ -411,7 +347,7 @@ impl Membership {
             self.privacy.private_rooms.record_message(&room, &peer, nick);
         }
         // The name is looked up before the removal, while the member still owns it.
-        let nick = self.shown_name(&room, &peer, nick);
+        let nick = self.names().shown_in(&room, &peer, nick);
         let Some(presence) = self.presence_mut(&room) else { return };
         if presence.remove(&peer) {
             if had_neighbour && !presence.members().has_neighbour() {

@@ -88,7 +88,7 @@ impl Membership {
     /// Encodes this node's profile for a private room. The peer whose job is running is named only to its own
     /// rooms.
     pub(crate) fn encode_profile(&self, room: &Room) -> Option<Vec<u8>> {
-        let is_member = |peer: &PeerId| self.includes(&Grantee::Room(room.clone()), peer);
+        let is_member = |peer: &PeerId| self.privacy.includes(&Grantee::Room(room.clone()), peer);
         let mut profile = self.profiles.get()?.own.clone();
         profile.knows_board = self.private().rooms_with_boards().contains(room);
         Some(profile.encode(&is_member))

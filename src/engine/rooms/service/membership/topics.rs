@@ -14,11 +14,7 @@ use libp2p::PeerId;
 
 use super::{MemberEvent, Membership};
 use crate::{
-    base::{
-        features, logs,
-        model::Room,
-        store::{StateFile, Written},
-    },
+    base::{features, logs, model::Room, store::StateFile},
     engine::{
         api::{
             Answer, Departure, Event, EventBus, Refusal,
@@ -29,34 +25,10 @@ use crate::{
             service::{AwaitedFile, Context, clocks::Clocks},
         },
     },
-    net::{
-        connections::table::PendingPeer,
-        gossip::{Router, link::Abridgers},
-    },
+    net::gossip::{Router, link::Abridgers},
 };
 
 impl Membership {
-    /// Handles a new peer that speaks the protocol of private rooms.
-    pub(crate) fn on_private_peer(&mut self, peer: PeerId) {
-        self.privacy.private_rooms.on_peer(peer);
-    }
-
-    /// Sets the peers that cannot be asked about private rooms yet, but may be connected soon.
-    pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
-        self.privacy.private_rooms.set_pending_peers(pending);
-    }
-
-    /// Delays the event that a room has opened until the key file is written, so that a client gets the
-    /// answer to its command first.
-    pub(crate) fn open_when_stored(&mut self) {
-        self.privacy.private_rooms.open_when_stored();
-    }
-
-    /// Whether the member list of a private room may have changed since the last call.
-    pub(crate) fn take_roster_changed(&mut self) -> bool {
-        features::PRIVATE.is_built && self.privacy.take_roster_changed()
-    }
-
     /// Returns the table of codecs with which the node's connections shorten the messages of each topic.
     pub(crate) fn abridgers(&self) -> Abridgers {
         self.codecs.table()
@@ -182,21 +154,6 @@ impl Membership {
                 self.remove_member(room.clone(), peer, Departure::Removed, clocks);
             }
         }
-    }
-
-    /// Logs a warning if the key of a room that the configuration has just added does not reach the disk.
-    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
-        let Some(file) = self.privacy.private_rooms.store() else { return };
-        file.when_written(Box::new(move |failure| {
-            if failure.is_some() {
-                logs::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
-            }
-        }));
-    }
-
-    /// Returns a handle that reports when the keys of private rooms are on the disk, or why they are not.
-    pub(crate) fn keys_written(&mut self) -> Option<Written> {
-        self.privacy.private_rooms.store().map(StateFile::written)
     }
 
     /// Sends `result` to `requester` once `awaited_file` is written, so that success means that the change is

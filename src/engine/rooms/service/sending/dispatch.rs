@@ -425,7 +425,7 @@ fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'
     if let Err(why) = shared.check_queue(room) {
         return Some(why);
     }
-    if shared.membership.is_keyless(room)
+    if shared.membership.privacy().is_keyless(room)
         || private_rooms.why_refused(room).is_some()
         || shared.membership.exclusion(room, &shared.clocks).is_some()
     {

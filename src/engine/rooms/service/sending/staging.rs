@@ -222,7 +222,7 @@ impl Sending {
 
     /// Publishes the envelopes that were staged before a restart, or before the room was left.
     pub(crate) fn restore_staged(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        if self.staging.get().is_none() || shared.membership.is_keyless(room) {
+        if self.staging.get().is_none() || shared.membership.privacy().is_keyless(room) {
             return;
         }
         let staged = shared.log.ledger_mut(room).map(|ledger| std::mem::take(&mut ledger.leaf_links.staged));

@@ -136,9 +136,9 @@ fn the_membership_reports_a_neighbour_and_is_alone_only_without_the_last_one() {
             assert!(matches!(events[0], MemberEvent::Neighbour { peer, .. } if peer == neighbour));
         }
         assert_eq!(membership.on_lost(&first, true, clocks), []);
-        assert!(membership.has_member(&first), "the other neighbour may still reach it");
+        assert!(membership.joined().has_member(&first), "the other neighbour may still reach it");
         assert_eq!(membership.on_lost(&second, true, clocks), [room()]);
-        assert!(!membership.has_member(&second));
+        assert!(!membership.joined().has_member(&second));
     });
 }
 
