@@ -21,6 +21,7 @@ pub(crate) mod pairing;
 pub(crate) mod paths;
 pub(crate) mod peering;
 pub(crate) mod ports;
+pub(crate) mod proxy;
 pub(crate) mod pulse;
 pub(crate) mod relay_services;
 pub(crate) mod rendezvous;

@@ -7,7 +7,9 @@
 
 const assert = require('node:assert');
 const { execFile, execFileSync } = require('node:child_process');
+const { once } = require('node:events');
 const fs = require('node:fs');
+const net = require('node:net');
 const path = require('node:path');
 
 const [ warren, control, dhtControl ] = process.argv.slice(2);
@@ -209,6 +211,24 @@ async function permissions() {
 	assert.deepStrictEqual(refused.find('select')[0].children.map(words), [ 'ssh on this router', 'Another address' ]);
 }
 
+/* Saves a proxy and a port for the contact from `pairing`, and removes both by clicks. */
+async function forwards() {
+	const forward = (...args) => execFileSync(warren, [ 'forward', '--control', control, ...args ]).toString();
+	const { name } = JSON.parse(execFileSync(warren, [ 'contacts', '--json', '--control', control ])).peers[0];
+	const server = net.createServer().listen(0, '127.0.0.1');
+	await once(server, 'listening');
+	const { port } = server.address();
+	await once(server.close(), 'close');
+	for (const [ args, details ] of [ [ [ '--socks', port, name ], 'proxy for this router' ], [ [ port, `${name}:nas.lan:80` ], 'nas.lan:80' ] ]) {
+		forward('--save', ...args);
+		const user = await open(control);
+		assert.ok(words(user.view).includes(`127.0.0.1:${port} → ${name} ${details}`), words(user.view));
+		await user.press(`Remove 127.0.0.1:${port}`);
+		assert.doesNotMatch(words(user.view), /Ports of peers/);
+		assert.match(forward(), /^no lasting forwards/);
+	}
+}
+
 async function invitation() {
 	const link = 'http://192.168.1.1:8080/peer#warren:family';
 	const withLink = (action, done) => action === 'invite' ? { ...done, stdout: JSON.stringify({ ...JSON.parse(done.stdout), link }) } : done;
@@ -302,5 +322,5 @@ function paths() {
 }
 
 paths();
-settings().then(status).then(truth).then(pairing).then(permissions).then(invitation)
-	.then(() => console.log('the LuCI page: menu, ACL, status, pairing, permissions, invitations and settings hold'));
+settings().then(status).then(truth).then(pairing).then(permissions).then(forwards).then(invitation)
+	.then(() => console.log('the LuCI page: menu, ACL, status, pairing, permissions, forwards, invitations and settings hold'));

@@ -42,6 +42,8 @@ RUN = {
     "author_rate": ("05", ["author-rate 5"]),
     "batch_texts": (["den"], ["batch-texts den"]),
     "forward": ([f"2222 {PEER}:22"], [f"forward 2222 {PEER}:22"]),
+    "lan_domain": (["home.example.net"], ["lan-domain home.example.net"]),
+    "socks": ([f"1080 {PEER}"], [f"socks 1080 {PEER}"]),
     "allow_forward": ([f"{target} from {PEER}" for target in TARGETS], [f"allow-forward {target} from {PEER}" for target in TARGETS]),
     "operator": ([PEER], [f"operator {PEER}"]),
     "fleet": (["room family"], ["fleet room family"]),

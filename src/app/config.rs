@@ -35,6 +35,7 @@ use crate::{
             common::CommonSettings,
             error::ConfigError,
             file_rule,
+            forwards::ForwardRule,
             jobs::BoardSettings,
             keep,
             mainline::MainlineConfig,
@@ -45,7 +46,7 @@ use crate::{
             state::{Kept, usual_state_dir},
             sync,
             transports::{everywhere, transports, web_origins},
-            tunnels::{ForwardRule, TunnelConfig},
+            tunnels::TunnelConfig,
         },
     },
     net::{
@@ -139,15 +140,6 @@ impl Config {
         config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
         config.source.bare_invitations = bare_invitations;
         Ok(config)
-    }
-
-    /// Removes the ports of `--forward`. This is for the temporary node that a command starts for itself,
-    /// which must leave those ports free for `warren run`.
-    pub(crate) fn drop_forwards(&mut self) {
-        let mut options = ReadOptions::of(&self.source).into_owned();
-        self.forwards = Default::default();
-        options.all.forward = Vec::new();
-        self.source = options.into_source(self.source.empty_file.take());
     }
 }
 
@@ -262,7 +254,7 @@ fn check_node(
         allow,
         deny,
         tunnels,
-        forwards: ForwardRule::all(&options.forward)?,
+        forwards: ForwardRule::all(&options.forward, &options.socks)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
         offline_after: options.offline_after.as_deref().map(offline_after).transpose()?,
         mesh_sizes: mesh_sizes(options.mesh_degree.as_deref())?,

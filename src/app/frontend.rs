@@ -32,7 +32,6 @@ mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]
 mod qr;
-mod socks;
 pub(crate) mod stdio;
 pub(crate) mod terminal;
 mod text;

@@ -109,6 +109,7 @@ pub const STATE: Target = Target(&[
     (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
     (rooms::private::fuzzing::file::read, rooms::private::fuzzing::file::samples),
     (system::address_book, system::address_books),
+    (crate::engine::tunnels::forwards::fuzzing::file, crate::engine::tunnels::forwards::fuzzing::files),
     (transfers::fuzzing::stored::read, transfers::fuzzing::stored::samples),
     #[cfg(feature = "mainline")]
     (net::discovery::mainline::fuzzing::saved, net::discovery::mainline::fuzzing::files),
@@ -116,13 +117,15 @@ pub const STATE: Target = Target(&[
     (rooms::history::database::fuzzing::damaged, rooms::history::database::fuzzing::samples),
 ]);
 
-/// Lines of a chat, of the control socket, and of `pub` and `sub`. Also the clients of the SOCKS port.
+/// Lines of a chat, of the control socket, and of `pub` and `sub`. Also what the proxy reads.
 pub const TYPED: Target = Target(&[
     (frontend::fuzzing::chat, frontend::fuzzing::chats),
     (frontend::fuzzing::json_line, frontend::fuzzing::json_lines),
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
-    (frontend::fuzzing::socks::client, frontend::fuzzing::socks::clients),
+    (crate::engine::proxy::fuzzing::client, crate::engine::proxy::fuzzing::clients),
+    (crate::engine::proxy::fuzzing::response, crate::engine::proxy::fuzzing::responses),
+    (crate::engine::proxy::fuzzing::networks, crate::engine::proxy::fuzzing::network_lists),
 ]);
 
 impl Target {

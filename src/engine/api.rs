@@ -64,7 +64,7 @@ pub(crate) use self::{
     requests::Requests,
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
-    tunnels::{Call, OpenChannel, TunnelCommand},
+    tunnels::{Call, ForwardCommand, ForwardStatus, OpenChannel, TunnelCommand},
 };
 pub(crate) use self::{
     command::ClientTask,

@@ -96,7 +96,7 @@ use crate::{
         peering::Connections,
         room_members::RoomMembers,
         settings::Config,
-        tunnels::Tunnels,
+        tunnels::{Tunnels, forwards::Forwards},
     },
     net::{
         connections::dial_error::{detail, is_missing_family, is_permanent},
@@ -233,7 +233,11 @@ impl Node {
         handle.faults = config.faults.clone();
         let faults = &config.faults;
         let now = Instant::now();
-        let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
+        let tunnels = Optional::new(|| {
+            let forwards =
+                Forwards::open(config.kept.as_ref(), config.source.opens_forwards, handle.internal());
+            Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), forwards)
+        });
         let rooms = Optional::new(|| {
             RoomServices::open(config, &key, choices.nick(), &streams, &event_bus, &mut handle)
         });

@@ -11,6 +11,7 @@ pub(crate) mod contacts;
 pub(crate) mod error;
 pub(crate) mod expiry;
 pub(crate) mod file_rule;
+pub(crate) mod forwards;
 pub(crate) mod grantee;
 pub(crate) mod jobs;
 pub(crate) mod keep;
@@ -46,10 +47,10 @@ pub(crate) use self::{
     tunnels::{Port, Service, TunnelConfig},
 };
 pub(crate) use self::{
+    forwards::{Audience, ForwardEnds, ForwardRule},
     mainline::MainlineConfig,
     mqtt::MqttFiles,
     state::{home_state_dir, user_file, user_file_path, usual_state_dir},
-    tunnels::{ForwardEnds, ForwardRule},
 };
 use crate::{
     base::{

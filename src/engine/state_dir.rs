@@ -163,6 +163,10 @@ fn remove_leftovers(kept: &Kept) {
     if features::PAIRING.is_built {
         files::remove_leftovers(&kept.contacts());
     }
+    if features::FORWARD.is_built {
+        files::remove_leftovers(&kept.named("forwards"));
+        files::remove_leftovers(&kept.named("proxy-networks"));
+    }
     if features::EXEC.is_built {
         files::remove_leftovers(&kept.named("board"));
         files::remove_leftovers(&kept.named("known-boards"));

@@ -15,12 +15,12 @@
 //! - `permissions`: decides where a peer's channels may lead. `lan` and `lookups` help with subnets and names.
 //! - `access_log`: logs connections and refusals.
 //! - `gate`: delays new channels while memory is exhausted.
-//! - `forwards`: the ports that the configuration forwards.
+//! - `forwards`: the lasting forwards and proxies.
 
 mod access_log;
 mod driver;
 pub(crate) mod endpoint;
-mod forwards;
+pub(crate) mod forwards;
 mod gate;
 pub(crate) mod lan;
 pub(crate) mod limits;

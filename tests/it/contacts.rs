@@ -1,5 +1,7 @@
 //! Contacts, and rights that are given to a running node. The contacts here come from a state file, as after a pairing.
 
+mod forwards;
+
 use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 use warren_sim::in_virtual_time;

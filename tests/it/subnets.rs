@@ -1,5 +1,6 @@
 //! Permissions for subnets and hosts, as `warren forward`, its SOCKS proxy and `warren wake` use them.
 
+mod audience;
 mod names;
 mod network;
 mod strangers;

@@ -467,8 +467,9 @@ node_arguments! {
 }
 
 node_arguments! {
-    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
-    /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
+    /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted, and with --save
+    /// for good. That peer has to allow it, as by 'warren allow NAME 22'. Without arguments, list the lasting forwards.
+    /// If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").in_group(Group::Machines).needs(features::CONTROL);
 
     /// print JSON
@@ -477,11 +478,20 @@ node_arguments! {
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
     stdio: bool = switch().everyday();
 
-    /// run a SOCKS5 proxy at this port of loopback, which leads into the peer's network: '--socks 1080 router'
+    /// run a SOCKS5 and HTTP proxy at this port of loopback, which leads into the peer's network: '--socks 1080 router'
     socks: Option<String> = value("port").everyday();
 
     /// let every user of this machine use the proxy, and not only the node's user and root
     all_users: bool = switch();
+
+    /// let the machines of this network use a saved proxy: '--socks 192.168.2.1:1080 --from 192.168.2.0/24'
+    from: Option<String> = value("network");
+
+    /// store the port or the proxy in the node, which keeps it open, also after a restart
+    save: bool = switch().everyday();
+
+    /// remove a saved port or proxy: '--undo 1080'
+    undo: bool = switch().everyday();
 
     ..PEER_OPTIONS;
 

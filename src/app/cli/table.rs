@@ -164,6 +164,10 @@ options! {
     /// a peer ID; may be repeated
     forward: Vec<String> = value("ports").reloads().needs(features::FORWARD);
 
+    /// SOCKS5 and HTTP proxy into the network of a peer: '1080 PEER' for the node's user and root, '1080 PEER all-users',
+    /// or '192.168.2.1:1080 PEER from 192.168.2.0/24' for a network; may be repeated
+    socks: Vec<String> = value("proxy").reloads().needs(features::FORWARD);
+
     /// peer ID of a peer that may control this node with `warren ctl --peer` and read its metrics, or 'room NAME' for
     /// the members of a private room; may be repeated
     operator: Vec<String> = value("peer").reloads().needs(features::FLEET);

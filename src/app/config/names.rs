@@ -88,7 +88,7 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
         &options.lan_domain,
     )
     .unwrap_or_default();
-    config.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
+    config.forwards = ForwardRule::all(&options.forward, &options.socks).unwrap_or_default();
     config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
     if let Ok(lists) = access::lists(&options.allow, &options.deny) {
         (config.allow, config.deny) = lists;
@@ -114,6 +114,7 @@ fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Optio
         ("allow-files", &mut options.allow_files),
         ("accept-files", &mut options.accept_files),
         ("forward", &mut options.forward),
+        ("socks", &mut options.socks),
         ("operator", &mut options.operator),
         ("allow-exec", &mut options.allow_exec),
         ("fleet", &mut options.fleet),
@@ -124,7 +125,7 @@ fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Optio
         for value in std::mem::take(values) {
             // `word` is the part of the value that stands for a peer, as `PEER` in `22 from PEER`.
             let word = match option {
-                "forward" => ForwardRule::parts(&value).map_or(&value[..0], |[_, peer, _]| peer),
+                "forward" | "socks" => ForwardRule::peer_word(&value),
                 _ => rule_parts(&value).1,
             };
             // `word` is a slice of `value`, so the difference of their addresses is its offset.

@@ -80,6 +80,7 @@ impl ReadOptions {
             // The temporary node of a command has the same options as a service, so the options do not tell
             // them apart. Only the code that starts a node can set this.
             is_service: false,
+            opens_forwards: true,
             leaves_state_to_user: *is_default_file && given.identity.is_none() && given.state_dir.is_none(),
             options: Some(Arc::new(self)),
         }

@@ -11,6 +11,7 @@
 pub(super) mod chat;
 mod contacts;
 mod devices;
+mod forwards;
 pub(super) mod inviting;
 mod large;
 mod leaves;

@@ -9,9 +9,7 @@
 //! `upgraded`), or the chat of a terminal that attaches to this node.
 
 mod clients;
-mod proxy;
 mod slots;
-mod tcp_user;
 mod upgraded;
 
 use std::{

@@ -30,6 +30,7 @@ pub(super) mod pubsub;
 mod recovery;
 mod requests;
 mod room_guard;
+mod saved_forwards;
 mod send;
 mod service;
 mod session;
@@ -48,6 +49,7 @@ pub(crate) use self::{
     page::print_page,
     pubsub::send_to_room,
     requests::{answer_requests, ask_peer},
+    saved_forwards::manage_forwards,
     subscriber::print_room,
     up::{
         down,

@@ -5,8 +5,6 @@
 //! invariants, and returns whether the input was accepted. The second, named in the plural, returns valid
 //! inputs as seeds.
 
-pub(crate) mod socks;
-
 use tinyjson::JsonValue;
 
 use super::{

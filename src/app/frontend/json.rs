@@ -9,6 +9,7 @@
 mod contacts;
 mod devices;
 mod fields;
+mod forwards;
 mod large;
 mod lines;
 mod mail;
@@ -178,7 +179,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     let refused = |why| refusal(name, id, why);
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::LargePayload(_) | Answer::Found(_) => ok,
+        Answer::Done | Answer::LargePayload(_) | Answer::Found(_) | Answer::Networks(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Devices(_) if !features::PRIVATE.is_built && !features::PAIRING.is_built => ok,
@@ -192,6 +193,8 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Pong(_) if !features::CONTROL.is_built => ok,
         Answer::Pong(pong) => route::pong(ok, pong),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
+        Answer::Forwards(_) if !features::FORWARD.is_built => ok,
+        Answer::Forwards(all) => ok.array("forwards", all.iter().map(forwards::forward)),
         Answer::Holders(holders) => contacts::list(ok, holders),
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok

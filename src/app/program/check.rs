@@ -103,8 +103,15 @@ impl Findings {
         if !self.record("the state directory", dir, check_directory(dir), is_needed) {
             return;
         }
-        let names =
-            ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
+        let names = [
+            "contacts",
+            "forwards",
+            "paired-rooms",
+            "private-rooms.names",
+            "remembered",
+            "runs",
+            "mqtt-sessions",
+        ];
         // State files that have no field in `Kept`, and so are not in `Kept::all`.
         let other_files = names.map(|name| kept.named(name));
         // These files are replaced, not modified, so read access is enough. `kept.history` is skipped, since

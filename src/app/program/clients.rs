@@ -115,6 +115,11 @@ pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
         return run_shared(options).or_else(|why| print(&why)).map_err(Fault::Stdio);
     }
     client(features::FORWARD, || {
+        let is_bare = args.ports.is_empty() && args.socks.is_none() && !args.stdio;
+        if args.save || args.undo || is_bare {
+            let is_offline = true;
+            return ctl::manage_forwards(args, &|| start_user_node(is_offline));
+        }
         let options = node_options(args.mainline, &args.mainline_node)?;
         ctl::forward_port(args, &|wanted| own_node(wanted, &options))
     })
@@ -300,7 +305,7 @@ fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, 
     config.rooms = Default::default();
     config.publish = Default::default();
     config.inviters = Default::default();
-    config.drop_forwards();
+    config.source.opens_forwards = false;
     // With the user's identity, the node remembers its state across restarts, and so has the user's nickname.
     // If it joins a room while it pairs with another node, that room is available to a later `warren run`.
     config.history = None;

@@ -27,7 +27,7 @@ use super::{
     route::Pong,
     search::Search,
     transfers::{FileCommand, Pace, Transfer, UploadDetails},
-    tunnels::{Session, TunnelCommand},
+    tunnels::{ForwardStatus, Session, TunnelCommand},
 };
 use crate::{
     base::{
@@ -431,6 +431,10 @@ pub(crate) enum Answer {
     Inbox(Vec<Direct>),
     /// To `TunnelCommand::Fleet`: the nodes that this node controls as their operator.
     Fleet(Vec<(PeerId, Option<Nick>)>),
+    /// To `ForwardCommand`: all lasting forwards, or the one that has changed.
+    Forwards(Vec<ForwardStatus>),
+    /// To `ForwardCommand::Networks`.
+    Networks(String),
     /// To `Command::Contact`: peers and rooms, each with its permissions at this node.
     Holders(Vec<Holder>),
     /// To `Command::Muted`.

@@ -1,6 +1,6 @@
 //! Commands for tunnels, in which a channel connects a local socket to a port or a service of a peer.
 //!
-//! These commands carry sockets and have no JSON form, so neither the web page nor a peer can give them.
+//! These commands carry sockets or open ports, so neither the web page nor a peer can give them.
 
 use std::{fmt::Debug, io, sync::Arc};
 
@@ -9,8 +9,11 @@ use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 
 use crate::{
-    base::{model::PeerName, mutex::Mutex},
-    engine::settings::{Grantee, Service},
+    base::{
+        model::{Nick, PeerName},
+        mutex::Mutex,
+    },
+    engine::settings::{ForwardEnds, ForwardRule, Grantee, Port, Service},
 };
 
 /// How the user of a local client has reached this machine.
@@ -64,12 +67,50 @@ pub(crate) enum TunnelCommand {
     Open(OpenChannel),
     /// Serve calls from the peers in `from`, and from those that the configuration allows, until the queue
     /// `calls` is closed.
-    Serve { service: Service, from: Vec<Grantee>, calls: Sender<Call> },
+    Serve {
+        service: Service,
+        from: Vec<Grantee>,
+        calls: Sender<Call>,
+    },
     /// Resolve a name to a peer.
     Resolve(PeerName),
     /// Return the nodes of the fleet, with this node first. If `or_members` and no fleet is configured,
     /// return the members of all rooms.
-    Fleet { or_members: bool },
+    Fleet {
+        or_members: bool,
+    },
+    Forwards(Box<ForwardCommand>),
+}
+
+/// A command about the node's lasting forwards and proxies.
+#[derive(Clone, Debug)]
+pub(crate) enum ForwardCommand {
+    /// List those of the configuration, and the saved ones.
+    List,
+    /// Open and store one, in place of a saved one with the same local port.
+    Save(PeerName, ForwardEnds),
+    /// Close and remove the saved one with this local port.
+    Remove(Port),
+    /// Return the networks and domains that a router has last reported to a proxy, after storing a new report.
+    Networks(PeerId, Option<String>),
+}
+
+impl From<ForwardCommand> for TunnelCommand {
+    fn from(command: ForwardCommand) -> Self {
+        TunnelCommand::Forwards(Box::new(command))
+    }
+}
+
+/// A lasting forward or proxy, and its state.
+#[derive(Clone, Debug)]
+pub(crate) struct ForwardStatus {
+    pub(crate) rule: ForwardRule,
+    /// The name of the peer.
+    pub(crate) name: Option<Nick>,
+    /// Whether it is saved, and not from the configuration.
+    pub(crate) is_saved: bool,
+    /// Why its port is not open.
+    pub(crate) error: Option<String>,
 }
 
 /// The frontend that receives the calls to a service. Each `Call` is a channel that a peer has opened.

@@ -25,8 +25,9 @@ const MAX_LISTED_ROOMS: usize = 1024;
 const MAX_LISTED_DAMAGED: usize = 8;
 
 /// Files with the user's data that a node never deletes.
-const PERMANENT_FILES: [&str; 9] = [
+const PERMANENT_FILES: [&str; 10] = [
     "contacts",
+    "forwards",
     "hub",
     "leaves",
     "mail",

@@ -61,7 +61,7 @@ pub(super) fn belongs_to_history(name: &str) -> bool {
 /// Whether this is the name of a damaged file that a node has set aside, and that held user data rather than
 /// a cache.
 pub(super) fn indicates_data_loss(name: &str) -> bool {
-    let caches = ["clock", "known-boards", "peers", "peers.mainline", RUNS, "web-token"];
+    let caches = ["clock", "known-boards", "peers", "peers.mainline", "proxy-networks", RUNS, "web-token"];
     name.split_once(".damaged").is_some_and(|(file, _)| !caches.contains(&file))
 }
 

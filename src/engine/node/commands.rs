@@ -25,11 +25,14 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, ContactCommand, FileCommand, PeerInfo, Refusal, Request, TunnelCommand,
+            Answer, Command, ContactCommand, FileCommand, ForwardCommand, PeerInfo, Refusal, Request,
+            TunnelCommand,
             internal::{InternalRequest, StreamService},
             reply, reply_when_stored,
         },
         paths::Paths,
+        settings::ForwardRule,
+        tunnels::{Tunnels, forwards::Forwards},
     },
 };
 
@@ -194,21 +197,55 @@ impl Node {
                 client.answer(Answer::Done);
             }
             TunnelCommand::Resolve(name) => {
-                let peer = match self.rooms.get_mut() {
-                    Some(rooms) => rooms.directory().resolve_and_address(&name)?,
-                    None => self.contacts.stored().resolve(&name)?,
-                };
-                if peer == *self.swarm.local_peer_id() {
-                    return Err(Refusal::Itself(peer));
-                }
+                let peer = self.resolve_for_tunnel(&name)?;
                 client.answer(Answer::Peer(peer, self.name_of(&peer)));
             }
             TunnelCommand::Fleet { or_members } => {
                 let nodes = self.with_rooms(|rooms, node| rooms.remotely_controlled_nodes(or_members, node));
                 client.answer(Answer::Fleet(nodes.ok_or(NO_ROOMS)??));
             }
+            TunnelCommand::Forwards(command) => self.on_forward_command(*command, client)?,
         }
         Ok(())
+    }
+
+    fn resolve_for_tunnel(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let peer = match self.rooms.get_mut() {
+            Some(rooms) => rooms.directory().resolve_and_address(name)?,
+            None => self.contacts.stored().resolve(name)?,
+        };
+        if peer == *self.swarm.local_peer_id() { Err(Refusal::Itself(peer)) } else { Ok(peer) }
+    }
+
+    /// Lists or changes the lasting forwards. The answer to a change waits until the change is stored.
+    fn on_forward_command(&mut self, command: ForwardCommand, client: &Client) -> Result<(), Refusal> {
+        let is_change = !matches!(command, ForwardCommand::List);
+        let mut described = match command {
+            ForwardCommand::List => self.forwards()?.list(),
+            ForwardCommand::Save(name, ends) => {
+                let peer = self.resolve_for_tunnel(&name)?;
+                vec![self.forwards()?.save(ForwardRule { peer, ends })?]
+            }
+            ForwardCommand::Remove(listen) => vec![self.forwards()?.remove(listen)?],
+            ForwardCommand::Networks(router, reported) => {
+                client
+                    .answer(Answer::Networks(self.forwards()?.networks(router, reported.as_deref()).into()));
+                return Ok(());
+            }
+        };
+        for status in &mut described {
+            status.name = self.name_of(&status.rule.peer);
+        }
+        if is_change {
+            reply_when_stored(client.channel(), Answer::Forwards(described), self.forwards()?.file());
+        } else {
+            client.answer(Answer::Forwards(described));
+        }
+        Ok(())
+    }
+
+    fn forwards(&mut self) -> Result<&mut Forwards, Refusal> {
+        self.tunnels.get_mut().map(Tunnels::forwards).ok_or(Refusal::NotBuilt(features::FORWARD.noun))
     }
 
     fn serve_streams(&mut self, service: StreamService) -> Result<(), Refusal> {

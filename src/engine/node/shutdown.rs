@@ -99,6 +99,7 @@ impl Node {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.run(|rooms| rooms.save()).await;
         self.contacts.flush().await;
+        self.tunnels.run(|tunnels| tunnels.forwards().flush()).await;
         self.choices.flush().await;
         self.api.shutdown.saved().get_or_init(|| ());
         if let Some(time) = self.api.shutdown.delivery_time()

@@ -45,6 +45,9 @@ pub(crate) struct ConfigSource {
     pub(crate) inherits_remember: bool,
     /// Whether the node runs until a signal stops it, and rejoins the rooms that it has joined by pairing.
     pub(crate) is_service: bool,
+    /// Whether the node opens the ports of its lasting forwards. The temporary node of a command and an embedded node
+    /// leave them free for the service.
+    pub(crate) opens_forwards: bool,
     /// Whether the user's default configuration file decides where the state is, since the command line does
     /// not.
     pub(crate) leaves_state_to_user: bool,

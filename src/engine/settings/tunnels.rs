@@ -1,5 +1,4 @@
-//! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
-//! use here, and the fleet.
+//! Parses the options for tunnels: the services that peers may use here, and the fleet.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -49,24 +48,6 @@ pub(crate) struct TunnelConfig {
 pub(crate) struct Port {
     pub addr: SocketAddr,
     pub is_udp: bool,
-}
-
-/// A value of `--forward`: a local port that leads to a port of a peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ForwardRule {
-    pub(crate) peer: PeerId,
-    pub(crate) ends: ForwardEnds,
-}
-
-/// The two ends of a forward.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ForwardEnds {
-    /// The local port.
-    pub(crate) listen: Port,
-    /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
-    pub(crate) is_localhost: bool,
-    /// The destination at the peer.
-    pub(crate) service: Service,
 }
 
 /// The destination of a tunnel's channel at the other peer.
@@ -139,83 +120,8 @@ impl TunnelConfig {
     }
 }
 
-impl ForwardRule {
-    /// Splits `LOCAL PEER:PORT` into its three parts.
-    pub(crate) fn parts(value: &str) -> Option<[&str; 3]> {
-        let (local, target) = value.trim().split_once(char::is_whitespace)?;
-        target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
-    }
-
-    /// Parses all values of `--forward`.
-    pub(crate) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
-        let mut rules: Vec<Self> = Vec::new();
-        if features::FORWARD.is_built {
-            parse_each("forward", values, &mut |value| {
-                let syntax_error =
-                    || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
-                let [local, peer, target] = Self::parts(value).ok_or_else(syntax_error)?;
-                let ends = ForwardEnds::parse(local, target)?;
-                if ends.listen.addr.port() == 0 || rules.iter().any(|rule| rule.ends.listen == ends.listen) {
-                    return Err(format!("'{value}' needs a local port of its own"));
-                }
-                rules.push(ForwardRule { peer: spelling::peer(peer).ok_or_else(syntax_error)?, ends });
-                Ok(())
-            })?;
-        }
-        Ok(rules)
-    }
-}
-
-impl ForwardEnds {
-    /// Parses the local port and the target, which is a port or a name with a port. Both ends are UDP if
-    /// either is.
-    pub(crate) fn parse(local: &str, target: &str) -> Result<Self, String> {
-        if let Some((host, number)) = named_host(target) {
-            let ends = Self::to_service(local, Service::Lan(LanService::typed(host, number)?))?;
-            if ends.listen.is_udp || target.ends_with("/udp") {
-                return Err(format!(
-                    "'{target}' has a name, which works only for TCP; give the device's address"
-                ));
-            }
-            return Ok(ends);
-        }
-        let mut listen: Port = local.parse()?;
-        let mut port: Port = target.parse()?;
-        port.is_udp |= listen.is_udp;
-        listen.is_udp = port.is_udp;
-        Ok(Self { listen, is_localhost: lacks_address(local), service: Service::Port(port) })
-    }
-
-    /// Parses the local port of a forward whose destination is known.
-    pub(crate) fn to_service(local: &str, service: Service) -> Result<Self, String> {
-        Ok(Self { listen: local.parse()?, is_localhost: lacks_address(local), service })
-    }
-
-    /// Returns the destination as a user writes it.
-    pub(crate) fn target(&self) -> String {
-        match &self.service {
-            Service::Lan(LanService::Host(host, port) | LanService::Typed(host, port)) => {
-                format!("{host}:{port}")
-            }
-            _ => self.service.to_string(),
-        }
-    }
-}
-
-/// Splits a target such as `nas.lan:80`. Returns `None` if its host is not a name.
-fn named_host(target: &str) -> Option<(&str, u16)> {
-    let (host, number) = target.split_once(':')?;
-    let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
-    is_name.then_some((host, number.trim_end_matches("/udp").parse().ok()?))
-}
-
-/// Whether a port is written without an IP address, which shows by a dot, a bracket or the wildcard `*`.
-fn lacks_address(port: &str) -> bool {
-    !spelling::bare(port).contains(['.', '[', '*'])
-}
-
 /// Calls `parse_value` for each value of an option, and adds the option's name to an error.
-fn parse_each(
+pub(super) fn parse_each(
     option: &'static str,
     values: &[String],
     parse_value: &mut dyn FnMut(&str) -> Result<(), String>,
@@ -340,23 +246,6 @@ impl fmt::Display for Service {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_configured_forward_accepts_the_targets_of_the_command() {
-        let peer = PeerId::random();
-        let parse = |local: &str, target: &str| {
-            let rules = ForwardRule::all(&[format!("{local} {peer}:{target}")]).ok()?;
-            Some((rules[0].ends.listen.to_string(), rules[0].ends.target()))
-        };
-        let ends = |listen: &str, target: &str| Some((listen.to_owned(), target.to_owned()));
-        assert_eq!(parse("5000", "NAS.lan:80"), ends("127.0.0.1:5000", "nas.lan:80"));
-        assert_eq!(parse("5000", "nas.example.org:80"), ends("127.0.0.1:5000", "nas.example.org:80"));
-        assert_eq!(parse("5353", "192.168.1.9:53/udp"), ends("127.0.0.1:5353/udp", "192.168.1.9:53/udp"));
-        assert_eq!(parse("5353/udp", "53"), ends("127.0.0.1:5353/udp", "127.0.0.1:53/udp"));
-        for (local, target) in [("5000", "a..org:80"), ("5000/udp", "nas.lan:53"), ("5000", "nas:53/udp")] {
-            assert_eq!(parse(local, target), None, "{local} {target}");
-        }
-    }
 
     #[test]
     fn a_pooled_call_needs_the_permission_of_a_served_name_and_reaches_nothing_else() {

@@ -1,119 +1,241 @@
-//! The local ports that the configuration forwards to peers (`--forward`).
-//!
-//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client.
-//! `tunnels/service.rs` opens the channel.
+//! The lasting forwards and proxies of a node: those of the configuration (`--forward`, `--socks`), and those that
+//! `warren forward --save` has stored. `settings/forwards.rs` has the format of their file.
 
-use std::{
-    pin::Pin,
-    task::{Context, Poll},
-    time::{Duration, Instant},
-};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod networks;
+mod port;
 
+use std::task::{Context, Poll};
+
+use libp2p::PeerId;
+
+use self::{networks::KnownNetworks, port::LocalPort};
 use super::endpoint::Reply;
 use crate::{
-    base::{
-        delay::Delay,
-        faults::{FaultList, Kind, faults},
-        logs,
-    },
+    base::{logs, store::StateFile},
     engine::{
-        api::OpenChannel,
-        limits::NAMED_RETRY_FIRST,
-        ports::{self, Listener},
-        settings::ForwardRule,
+        api::{ForwardStatus, Handle, OpenChannel, Refusal},
+        limits::GRANTS,
+        settings::{ForwardRule, Kept, Port},
     },
 };
 
-/// Minimum interval between two log lines about the failures of one forward.
-const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum size of the file. A line with the longest name of a host has less than 512 bytes.
+const FILE_BYTES: u64 = GRANTS as u64 * 512;
 
-/// One forwarded port.
-pub(super) struct Forward {
-    rule: ForwardRule,
-    /// Empty while the port cannot be bound.
-    listeners: Vec<Listener>,
-    /// When to try binding again.
-    retry: Delay,
-    /// When a failure was last logged.
-    last_failure_logged: Option<Instant>,
-    /// The node's faults.
-    faults: FaultList,
+pub(crate) struct Forwards {
+    configured: Vec<ForwardRule>,
+    /// At most [`GRANTS`] rules. One whose port the configuration has too does not apply.
+    saved: Vec<ForwardRule>,
+    file: StateFile,
+    /// The peers that were removed while the file could not be read. Their rules are removed when it is loaded.
+    removed_while_unreadable: Vec<PeerId>,
+    /// Whether the node opens the ports. The temporary node of a command leaves them free for the service.
+    may_listen: bool,
+    ports: Vec<LocalPort>,
+    networks: KnownNetworks,
+    /// The node's handle, through which proxies open their channels.
+    handle: Handle,
 }
 
-impl Forward {
-    /// Makes `all` match the rules. A rule that remains keeps its port. Open TCP connections continue even if
-    /// their rule is removed.
-    pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
-        for removed in all.extract_if(.., |forward| !rules.contains(&forward.rule)) {
-            removed.set_fault(None);
-        }
-        for rule in rules {
-            if all.iter().all(|forward| forward.rule != *rule) {
-                let retry = Delay::at(Instant::now());
-                let mut forward = Forward {
-                    rule: rule.clone(),
-                    listeners: Vec::new(),
-                    retry,
-                    last_failure_logged: None,
-                    faults: faults.clone(),
-                };
-                forward.bind();
-                all.push(forward);
-            }
+impl Forwards {
+    /// Loads the saved rules. Their ports are opened by [`Self::configure`].
+    pub(crate) fn open(kept: Option<&Kept>, may_listen: bool, handle: Handle) -> Self {
+        let path = kept.map(|kept| kept.named("forwards"));
+        let (file, bytes) = StateFile::open(path.as_deref(), FILE_BYTES, &handle.faults);
+        Forwards {
+            configured: Vec::new(),
+            saved: read(&file, bytes),
+            file,
+            removed_while_unreadable: Vec::new(),
+            may_listen,
+            ports: Vec::new(),
+            networks: KnownNetworks::open(kept, &handle.faults),
+            handle,
         }
     }
 
-    /// Polls for a new client. Returns the channel to open for it, and where to send the answers about that
-    /// channel.
+    /// Replaces the rules of the configuration.
+    pub(super) fn configure(&mut self, rules: &[ForwardRule]) {
+        self.configured = rules.to_vec();
+        self.update_ports();
+    }
+
+    /// Polls for a new client of a forwarded port. Returns the channel to open for it, and where to send the answers
+    /// about that channel.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(OpenChannel, Reply)> {
-        while self.listeners.is_empty() && Pin::new(&mut self.retry).poll(cx).is_ready() {
-            self.bind();
+        if let Some(bytes) = self.file.take_recovered() {
+            self.saved = read(&self.file, bytes);
+            for peer in std::mem::take(&mut self.removed_while_unreadable) {
+                self.forget(peer);
+            }
+            self.update_ports();
         }
-        while let Poll::Ready(next) = Listener::poll_all(&mut self.listeners, cx) {
-            match next {
-                Ok(open) => {
-                    let (reply, answers) = async_channel::bounded(1);
-                    // The listeners receive the answers, and yield a refusal as an error of `poll_all`.
-                    Listener::add(&mut self.listeners, answers);
-                    return Poll::Ready((open, reply));
-                }
-                Err(refusal) => self.report(&refusal),
+        for port in &mut self.ports {
+            if let ready @ Poll::Ready(_) = port.poll(&self.handle, cx) {
+                return ready;
             }
         }
         Poll::Pending
     }
 
-    /// Tries to bind the port. A failure is retried, because the address may appear later, or another program
-    /// may release the port.
-    fn bind(&mut self) {
-        let ForwardRule { peer, ends } = &self.rule;
-        let mut listen = ends.listen;
-        let sockets = ports::bind(&mut listen, ends.is_localhost);
-        match sockets.and_then(|sockets| Listener::all(sockets, *peer, &ends.service)) {
-            Ok(listeners) => {
-                logs::info!("forwarding {listen} to {} at {peer}", ends.target());
-                self.listeners = listeners;
-                self.last_failure_logged = None;
-                self.set_fault(None);
+    /// Removes the saved rules that lead to a peer, and its known networks.
+    pub(super) fn forget(&mut self, peer: PeerId) {
+        if self.file.is_unreadable() && !self.removed_while_unreadable.contains(&peer) {
+            self.removed_while_unreadable.push(peer);
+        }
+        self.networks.set(peer, "");
+        if self.saved.iter().any(|rule| rule.peer == peer) {
+            logs::info!("the saved forwards to {peer} are removed with it");
+            self.saved.retain(|rule| rule.peer != peer);
+            self.update_ports();
+            self.write();
+        }
+    }
+
+    /// Closes all ports for good.
+    pub(super) fn end(&mut self) {
+        self.may_listen = false;
+        self.ports.clear();
+    }
+
+    /// Waits until the files are written.
+    pub(crate) async fn flush(&mut self) {
+        self.file.flush().await;
+        self.networks.file.flush().await;
+    }
+
+    /// Returns the file, so that a caller can wait until a change is stored.
+    pub(crate) fn file(&self) -> &StateFile {
+        &self.file
+    }
+
+    /// See `ForwardCommand::Networks`.
+    pub(crate) fn networks(&mut self, router: PeerId, reported: Option<&str>) -> &str {
+        if let Some(reported) = reported {
+            self.networks.set(router, reported);
+        }
+        self.networks.get(&router)
+    }
+
+    /// Describes all rules, without the names of their peers.
+    pub(crate) fn list(&self) -> Vec<ForwardStatus> {
+        let mut all = Vec::new();
+        for (rules, is_saved) in [(&self.configured, false), (&self.saved, true)] {
+            all.extend(rules.iter().map(|rule| self.status(rule.clone(), is_saved)));
+        }
+        all
+    }
+
+    /// Adds a rule, in place of a saved one with the same port. Changes nothing if the port cannot be bound.
+    pub(crate) fn save(&mut self, rule: ForwardRule) -> Result<ForwardStatus, Refusal> {
+        self.check_file()?;
+        let listen = rule.ends.listen;
+        if listen.addr.port() == 0 {
+            return Err(Refusal::Tunnel("a saved forward needs a local port other than 0".into()));
+        }
+        self.check_not_configured(listen)?;
+        let before = self.saved.clone();
+        let count = before.len();
+        match self.saved.iter_mut().find(|other| other.ends.listen == listen) {
+            Some(other) => *other = rule.clone(),
+            None if count < GRANTS => self.saved.push(rule.clone()),
+            None => return Err(Refusal::Tunnel("there are too many saved forwards; undo some first".into())),
+        }
+        self.update_ports();
+        let Some(why) = self.port_of(&rule).and_then(LocalPort::error) else {
+            self.write();
+            return Ok(self.status(rule, true));
+        };
+        let refusal = Refusal::Tunnel(why.into());
+        self.saved = before;
+        self.update_ports();
+        Err(refusal)
+    }
+
+    /// Removes the saved rule of a port. The number alone is enough if only one rule has it.
+    pub(crate) fn remove(&mut self, listen: Port) -> Result<ForwardStatus, Refusal> {
+        self.check_file()?;
+        let mut position = self.saved.iter().position(|rule| rule.ends.listen == listen);
+        if position.is_none() {
+            self.check_not_configured(listen)?;
+            let has_number = |rule: &ForwardRule| rule.ends.listen.addr.port() == listen.addr.port();
+            let is_number_alone = listen.addr.ip().is_loopback() && !listen.is_udp;
+            if is_number_alone && self.saved.iter().filter(|rule| has_number(rule)).count() == 1 {
+                position = self.saved.iter().position(has_number);
             }
-            Err(refusal) => self.set_fault(Some(refusal.to_string())),
         }
-        // This interval is borrowed from other retries of things that the configuration names. Here it does
-        // not grow, and `poll` waits for it only while the port is not bound.
-        self.retry = Delay::new(NAMED_RETRY_FIRST);
+        let why = || {
+            Refusal::Tunnel(format!("no saved forward has the port '{listen}'; 'warren forward' lists them"))
+        };
+        let rule = self.saved.remove(position.ok_or_else(why)?);
+        self.update_ports();
+        self.write();
+        Ok(ForwardStatus { rule, name: None, is_saved: true, error: None })
     }
 
-    /// Raises the fault that the port cannot be bound, or clears it if `why` is `None`.
-    fn set_fault(&self, why: Option<String>) {
-        let option = format!("--forward {}", self.rule.ends.listen);
-        faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
+    /// Fails if the node has no file, or has not read it. A change would then not last.
+    fn check_file(&self) -> Result<(), Refusal> {
+        if self.file.is_on_disk() {
+            return Ok(());
+        }
+        let why = self.file.obstacle().unwrap_or_else(|| "this node has no state directory".into());
+        Err(Refusal::Tunnel(format!("not stored, and nothing was changed: {why}")))
     }
 
-    /// Logs a failure, unless one was logged within `FAILURE_LOG_INTERVAL`.
-    fn report(&mut self, why: &dyn std::fmt::Display) {
-        if self.last_failure_logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
-            logs::warn!("--forward {}: {why}", self.rule.ends.listen);
-            self.last_failure_logged = Some(Instant::now());
+    fn check_not_configured(&self, listen: Port) -> Result<(), Refusal> {
+        if self.configured.iter().all(|rule| rule.ends.listen != listen) {
+            return Ok(());
+        }
+        Err(Refusal::Tunnel(format!(
+            "the configuration has the port '{listen}'; change it there, and reload"
+        )))
+    }
+
+    /// Makes the open ports match the rules. A rule that remains keeps its port.
+    fn update_ports(&mut self) {
+        if !self.may_listen {
+            return;
+        }
+        let mut rules = self.configured.clone();
+        rules.extend(
+            self.saved.iter().filter(|rule| self.check_not_configured(rule.ends.listen).is_ok()).cloned(),
+        );
+        for port in self.ports.extract_if(.., |port| !rules.contains(&port.rule)) {
+            port.close(&self.handle);
+        }
+        for rule in rules {
+            if self.port_of(&rule).is_none() {
+                self.ports.push(LocalPort::bind(rule, &self.handle));
+            }
         }
     }
+
+    fn port_of(&self, rule: &ForwardRule) -> Option<&LocalPort> {
+        self.ports.iter().find(|port| port.rule == *rule)
+    }
+
+    fn status(&self, rule: ForwardRule, is_saved: bool) -> ForwardStatus {
+        let error = match self.port_of(&rule) {
+            Some(port) => port.error(),
+            None if self.may_listen => Some("the configuration has this port"),
+            None => Some("no node is running; 'warren up' starts one"),
+        };
+        ForwardStatus { name: None, is_saved, error: error.map(Into::into), rule }
+    }
+
+    fn write(&self) {
+        self.file.write(ForwardRule::file_text(&self.saved).into_bytes());
+    }
+}
+
+/// Parses the contents of the file, and marks the file as damaged if they are invalid.
+fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> Vec<ForwardRule> {
+    let Some(bytes) = bytes else { return Vec::new() };
+    let (rules, is_intact) = ForwardRule::parse_file(&bytes);
+    if !is_intact {
+        file.set_damaged();
+    }
+    rules
 }

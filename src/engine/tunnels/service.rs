@@ -25,7 +25,7 @@ use super::{
     access_log::AccessLog,
     driver::{AcceptedSockets, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd},
-    forwards::Forward,
+    forwards::Forwards,
     limits,
     link::{EXPRESS, PROTOCOL},
     permissions::{Permission, Permissions, Policy},
@@ -33,7 +33,7 @@ use super::{
     session::{EXPIRED, REFUSAL},
 };
 use crate::{
-    base::{faults::FaultList, features, timeout::io_timeout},
+    base::{features, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal},
         limits::TUNNEL_PLACES,
@@ -75,7 +75,7 @@ pub(crate) struct Tunnels {
     express: Protocol<()>,
     tunnels: Vec<TunnelHandle>,
     served: Vec<ServedService>,
-    forwards: Vec<Forward>,
+    forwards: Forwards,
     /// Carries UDP datagrams outside the tunnels' streams.
     carriers: Option<Arc<Carriers>>,
     /// The number of bytes that all tunnels hold.
@@ -83,7 +83,6 @@ pub(crate) struct Tunnels {
     /// When to review the permissions again, because the members of private rooms may have changed.
     next_review: Option<Instant>,
     access_log: AccessLog,
-    faults: FaultList,
 }
 
 /// The node's handle to a tunnel. Dropping it ends the tunnel.
@@ -124,7 +123,7 @@ impl Tunnels {
         local: PeerId,
         streams: &Streams,
         side: Option<&Side>,
-        faults: &FaultList,
+        forwards: Forwards,
     ) -> Self {
         Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
@@ -137,12 +136,11 @@ impl Tunnels {
             express: Protocol::new(streams, EXPRESS, 1, true),
             tunnels: Vec::new(),
             served: Vec::new(),
-            forwards: Vec::new(),
+            forwards,
             carriers: if features::FORWARD.is_built { side.map(Side::carriers) } else { None },
             memory: Arc::default(),
             next_review: None,
             access_log: AccessLog::default(),
-            faults: faults.clone(),
         }
     }
 
@@ -167,7 +165,7 @@ impl Tunnels {
 
     pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
         if features::FORWARD.is_built {
-            Forward::configure(&mut self.forwards, rules, &self.faults);
+            self.forwards.configure(rules);
         }
     }
 
@@ -225,14 +223,8 @@ impl Tunnels {
         loop {
             let Self { forwards, protocol, express, .. } = self;
             let forward = poll_fn(|cx| {
-                if features::FORWARD.is_built {
-                    for forward in forwards.iter_mut() {
-                        if let Poll::Ready((open, reply)) = forward.poll(cx) {
-                            return Poll::Ready(Wakeup::Forward(open, reply));
-                        }
-                    }
-                }
-                Poll::Pending
+                let next = if features::FORWARD.is_built { forwards.poll(cx) } else { Poll::Pending };
+                next.map(|(open, reply)| Wakeup::Forward(open, reply))
             });
             // These futures must stay alive while they wait, or nothing would wake them.
             let tunnel = async { Wakeup::Tunnel(protocol.next().await) };
@@ -295,8 +287,10 @@ impl Tunnels {
         }
     }
 
-    /// Closes the tunnels to and from a peer, and revokes the permissions that frontends have given to it.
+    /// Closes the tunnels to and from a peer, removes the saved forwards to it, and revokes the permissions that
+    /// frontends have given to it.
     pub(crate) fn forget(&mut self, peer: PeerId) {
+        self.forwards.forget(peer);
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {
             served.from.retain(|grantee| *grantee != Grantee::Peer(peer));
@@ -312,7 +306,11 @@ impl Tunnels {
     /// Closes all tunnels and forwarded ports.
     pub(crate) fn end(&mut self) {
         self.tunnels.clear();
-        self.forwards.clear();
+        self.forwards.end();
+    }
+
+    pub(crate) fn forwards(&mut self) -> &mut Forwards {
+        &mut self.forwards
     }
 
     /// Opens a channel to a peer's service, for `TunnelCommand::Open`. The frontend is refused as busy if

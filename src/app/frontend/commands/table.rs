@@ -374,6 +374,9 @@ pub(super) static TABLE: &[Row] = &[
     super::contacts::ALLOW.only_with(PAIRING),
     super::contacts::ALLOW_IN_CHAT.only_with(PAIRING),
     super::contacts::DISALLOW.only_with(PAIRING),
+    super::forwards::LIST.only_with(features::FORWARD),
+    super::forwards::SAVE.only_with(features::FORWARD),
+    super::forwards::REMOVE.only_with(features::FORWARD),
     command("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[switch("undo", "show them again"), PEER.times(Times::Optional)])
         .shell(

@@ -7,26 +7,24 @@ use std::{
     future::poll_fn,
     os::fd::{AsFd, OwnedFd},
     sync::Arc,
-    task::Poll,
 };
 
-use futures::{StreamExt, stream::FuturesUnordered};
 use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 
-use super::proxy;
 use crate::{
     app::frontend::{
         jobs::dispatch::Dispatcher,
         json::{self, Upgrade, UpgradeLine},
-        passing, socks,
+        passing,
     },
     base::{features, model::PeerName},
     engine::{
         api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
-        settings::{Grantee, Port, Service, lan_service::LanService, naming::Naming},
+        proxy,
+        settings::{Audience, Grantee, Port, Service, lan_service::LanService, naming::Naming},
     },
     net::transport::readiness::PolledSocket,
 };
@@ -126,8 +124,9 @@ impl UpgradedClient {
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
         let is_proxy = matches!(service, Service::Lan(LanService::Socks));
+        let audience = if self.serves_all_users { Audience::AllUsers } else { Audience::Owner };
         if is_proxy {
-            socks::check_address(&listen).map_err(Refusal::Tunnel)?;
+            audience.check_port(&listen).map_err(Refusal::Tunnel)?;
         }
         // `false`: a port at 127.0.0.1 is not also bound at ::1.
         let mut sockets = if self.passes_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
@@ -138,25 +137,17 @@ impl UpgradedClient {
             sockets.first().ok_or_else(no_socket)?;
         }
         let mut listeners = Listener::all(sockets, peer, &service)?;
-        // The clients of a proxy that have no channel yet.
-        let mut proxy_clients = FuturesUnordered::new();
+        if is_proxy {
+            let report = &mut |refusal| self.answer(&Err(refusal));
+            let client_is_done = async { _ = read_byte(&mut client, &mut Vec::new()).await };
+            future::or(client_is_done, proxy::serve(listeners, peer, audience, self.handle.clone(), report))
+                .await;
+            return Ok(());
+        }
         loop {
-            let accepted = poll_fn(|cx| {
-                while let Poll::Ready(Some(())) = proxy_clients.poll_next_unpin(cx) {}
-                Listener::poll_all(&mut listeners, cx).map(Some)
-            });
+            let accepted = poll_fn(|cx| Listener::poll_all(&mut listeners, cx).map(Some));
             let client_is_done = async { read_byte(&mut client, &mut Vec::new()).await.and(None) };
             match future::or(client_is_done, accepted).await {
-                Some(Ok(open)) if is_proxy => {
-                    let (reply, answers) = async_channel::bounded(1);
-                    Listener::add(&mut listeners, answers);
-                    proxy_clients.push(async move {
-                        let result =
-                            proxy::serve(open.socket, peer, self.serves_all_users, self.handle.clone()).await;
-                        // The listener yields a refusal as an error. It never closes the queue.
-                        let _ = reply.try_send(result.map(|()| Answer::Done));
-                    });
-                }
                 Some(Ok(open)) => {
                     let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
                     Listener::add(&mut listeners, answers);

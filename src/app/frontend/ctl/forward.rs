@@ -34,7 +34,6 @@ use crate::{
         cli::{Forward, Ssh, ssh_option_words},
         frontend::{
             json::{Object, Reading, Upgrade},
-            socks::{self, autoconfig},
             stdio,
         },
     },
@@ -47,10 +46,8 @@ use crate::{
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,
-        settings::{
-            ForwardEnds, Service,
-            lan_service::{LanService, host_name},
-        },
+        proxy::autoconfig,
+        settings::{Audience, ForwardEnds, lan_service::host_name},
         tunnels::limits::TUNNEL_PATIENCE,
     },
 };
@@ -59,37 +56,39 @@ use crate::{
 const REPEAT_PAUSE: Duration = Duration::from_secs(5);
 
 /// The arguments of `warren forward`.
-struct Route<'a> {
+pub(super) struct Route<'a> {
+    /// The local port, as the user has written it.
+    pub(super) local: &'a str,
     /// The peer, as the user has named it.
-    name: &'a str,
-    ends: ForwardEnds,
+    pub(super) name: &'a str,
+    pub(super) ends: ForwardEnds,
 }
 
 impl<'a> Route<'a> {
-    fn parse(args: &'a Forward) -> Result<Self, String> {
+    pub(super) fn parse(args: &'a Forward) -> Result<Self, String> {
+        if args.from.is_some() && !args.save && !args.undo {
+            return Err("--from is for a proxy that the node keeps open; add --save".into());
+        }
         let usage = || {
             let words = args.ports.join(" ");
             format!("'{words}' is not like '2222 PEER:22', '--stdio PEER:22' or '--socks 1080 PEER'")
         };
         let (local, peer_and_target) = match (&*args.ports, args.stdio, &args.socks) {
-            ([name], false, Some(local)) if !name.contains(':') => return Self::proxy(local, name),
+            ([name], false, Some(local)) if !name.contains(':') => {
+                let audience = Audience::new(args.all_users, args.from.as_deref())?;
+                return Ok(Route { local, name, ends: ForwardEnds::proxy(local, audience)? });
+            }
             ([target], true, None) => ("0", target),
             ([local, target], false, None) => (local.as_str(), target),
             _ => return Err(usage()),
         };
         let (name, target) = peer_and_target.split_once(':').ok_or_else(usage)?;
-        Ok(Route { name, ends: ForwardEnds::parse(local, target)? })
-    }
-
-    fn proxy(local: &str, name: &'a str) -> Result<Self, String> {
-        let ends = ForwardEnds::to_service(local, Service::Lan(LanService::Socks))?;
-        socks::check_address(&ends.listen)?;
-        Ok(Route { name, ends })
+        Ok(Route { local, name, ends: ForwardEnds::parse(local, target)? })
     }
 
     /// Returns the line that says that the port listens at `listen`.
     fn describe(&self, listen: &str, peer_id: &str) -> String {
-        if self.ends.service != Service::Lan(LanService::Socks) {
+        if !self.ends.is_proxy() {
             return format!("forwarding {listen} to {} at {peer_id}", self.ends.target());
         }
         format!(

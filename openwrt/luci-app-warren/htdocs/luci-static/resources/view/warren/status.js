@@ -284,7 +284,7 @@ function listLine(title, details, ...buttons) {
 }
 
 /** @type {(holder: Answer) => Element[]} */
-function permissionLines({ id, rights, byName, configured, expiring = [] }) {
+function permissionLines({ id, rights, byName, configured, expiring = [], expired = [] }) {
 	const line = (right, details, withdraw) => E('div', { 'role': 'listitem', 'style': 'margin-left: 1em; border-top: 1px solid #8883' },
 		[ listLine(lines([ permissionTitle(right) ]), details, withdraw) ]);
 	const stored = [ ...new Set([ ...rights, ...byName ]) ].map(function(right) {
@@ -295,7 +295,8 @@ function permissionLines({ id, rights, byName, configured, expiring = [] }) {
 			return line(right, _('paused until its room confirms its name'), withdraw);
 		return line(right, expiry ? expiryText(expiry.secondsLeft) : _('does not expire'), withdraw);
 	});
-	return [ ...stored, ...configured.map((right) => line(right, _('set under Advanced'), false)) ];
+	return [ ...stored, ...configured.map((right) => line(right, _('set under Advanced'), false)),
+		...expired.map((right) => line(right, _('expired'), false)) ];
 }
 
 /** @type {(title: string, details: string[], buttons: (Element | false)[], permissions?: Element[]) => Element} */
@@ -352,6 +353,19 @@ function showAccess(answers) {
 		bar(button(_('Pair a device'), () => pair(status), 'positive'), !answers.noRooms && button(_('Invite to a room'), () => invite(status), 'positive'),
 			...rosters.filter((roster) => isOwner(roster) && (!roster.hasRecoveryCode || roster.recoveryCodeWaits)).map(recoveryButton)),
 		...(rows.length ? rows : [ paragraph(_('Nobody has access yet.')) ]));
+}
+
+/** The lasting forwards and proxies, if there are any. @type {(answers: Answer) => Element[]} */
+function showForwards({ forwards }) {
+	const rows = (forwards?.forwards || []).map(function({ listen, name, peerId, target, from, saved, error }) {
+		const remove = saved && button(_('Remove'), () => run('unforward', listen), 'negative');
+		if (remove)
+			remove.ariaLabel = `${_('Remove')} ${listen}`;
+		const details = [ target === '/socks' ? _('proxy for %s').format(from || _('this router')) : target,
+			!saved && _('set under Advanced'), error ];
+		return listLine(E('strong', {}, [ `${listen} → ${name || peerId}` ]), details.filter(Boolean).join(', '), remove);
+	});
+	return rows.length ? [ section(_('Ports of peers'), ...rows) ] : [];
 }
 
 function table(titles, rows, empty) {
@@ -456,7 +470,7 @@ function show(answers) {
 	return [
 		paragraph(`${_('warren runs as %s.').format(status.nick)} ${showVerdict(nat)}`),
 		...faults.map(warning), paragraph(faults.includes(status.advice) ? '' : _('Advice: %s').format(status.advice)),
-		switches, showAccess(answers)
+		switches, showAccess(answers), ...showForwards(answers)
 	];
 }
 

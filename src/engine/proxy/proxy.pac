@@ -17,7 +17,7 @@ function FindProxyForURL(url, host) {
     var parts = network.split("/");
     return network && bits.indexOf(bitsOf(parts[0]).slice(0, 1 + Number(parts[1]))) === 0;
   }) : host.indexOf(".") < 0 && host !== "localhost" || DOMAINS.split(" ").some(function (domain) {
-    return dnsDomainIs(host, "." + domain);
+    return dnsDomainIs("." + host, "." + domain);
   });
   return isHome ? PROXY : "DIRECT";
 }

@@ -1,33 +1,26 @@
-//! The messages of a SOCKS5 proxy (RFC 1928) that offers CONNECT without authentication. This module does no
-//! I/O. `control/proxy.rs` is the server.
+//! The messages of a SOCKS5 proxy (RFC 1928) that offers CONNECT without authentication. This module does no I/O.
 
-pub(super) mod autoconfig;
-#[cfg(test)]
-mod tests;
-
-use std::net::{IpAddr, SocketAddr};
-
-use crate::engine::{
-    api::Reason,
-    settings::{Port, Service, lan_service::LanService},
-};
+use super::{Rejection, named_service, tcp_port};
+use crate::engine::{api::Reason, settings::Service};
 
 pub(super) const VERSION: u8 = 5;
 
-const NO_AUTHENTICATION: u8 = 0;
+pub(super) const NO_AUTHENTICATION: u8 = 0;
 const NO_ACCEPTABLE_METHOD: u8 = 0xff;
-const CONNECT: u8 = 1;
-const IPV4: u8 = 1;
-const NAME: u8 = 3;
-const IPV6: u8 = 4;
+pub(super) const CONNECT: u8 = 1;
+pub(super) const IPV4: u8 = 1;
+pub(super) const NAME: u8 = 3;
+pub(super) const IPV6: u8 = 4;
 
 /// The answer to a greeting that offers to do without authentication.
 pub(super) const WELCOME: [u8; 2] = [VERSION, NO_AUTHENTICATION];
 
-/// The reply code to a request.
+/// The reply to a request that has succeeded. Its address is 0.0.0.0:0, which clients of CONNECT ignore.
+pub(super) const SUCCEEDED: &str = "\x05\0\0\x01\0\0\0\0\0\0";
+
+/// The reply code to a request that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
-    Succeeded = 0,
     Failure = 1,
     NotAllowed = 2,
     NetworkUnreachable = 3,
@@ -46,13 +39,6 @@ pub(super) enum Parsed<T> {
     Rejected(Rejection),
 }
 
-/// The bytes to send to a client before its connection is closed, and the explanation for the user.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Rejection {
-    pub(super) reply: Vec<u8>,
-    pub(super) why: String,
-}
-
 impl Code {
     /// Returns the code for a channel that could not be opened.
     pub(super) fn of(reason: Reason) -> Self {
@@ -68,24 +54,11 @@ impl Code {
             Reason::Busy | Reason::Unsupported => Code::Failure,
         }
     }
-
-    /// Returns the reply. Its address is 0.0.0.0:0, which clients of CONNECT ignore.
-    pub(super) fn reply(self) -> [u8; 10] {
-        [VERSION, self as u8, 0, IPV4, 0, 0, 0, 0, 0, 0]
-    }
-
-    pub(super) fn rejection(self, why: String) -> Rejection {
-        Rejection { reply: self.reply().into(), why }
-    }
 }
 
-/// Checks the address at which a proxy is to listen. It asks for no password, so other machines must not reach it.
-pub(super) fn check_address(listen: &Port) -> Result<(), String> {
-    if listen.addr.ip().is_loopback() && !listen.is_udp {
-        Ok(())
-    } else {
-        Err(format!("a SOCKS proxy listens only at a TCP port of loopback, and not at '{listen}'; give 1080"))
-    }
+/// Returns the reply to a request that has failed.
+pub(super) fn rejection(code: Code, why: &str) -> Rejection {
+    Rejection { reply: vec![VERSION, code as u8, 0, IPV4, 0, 0, 0, 0, 0, 0], why: why.into() }
 }
 
 /// Parses a greeting: the version, the number of authentication methods, and those methods.
@@ -100,14 +73,14 @@ pub(super) fn greeting(bytes: &[u8]) -> Parsed<()> {
             Some(methods) if methods.contains(&NO_AUTHENTICATION) => Parsed::Done(()),
             Some(_) => reject("a client insists on a password; set up its proxy without one"),
         },
-        _ => reject("a client does not speak SOCKS5; set the type of its proxy to that"),
+        _ => reject("a client speaks neither SOCKS5 nor HTTP; set the type of its proxy to one of these"),
     }
 }
 
 /// Parses a request: the version, the command, a reserved byte, the type of the address, the address and the
 /// port. Returns the service to which it leads.
 pub(super) fn request(bytes: &[u8]) -> Parsed<Service> {
-    let reject = |code: Code, why: &str| Parsed::Rejected(code.rejection(why.into()));
+    let reject = |code: Code, why: &str| Parsed::Rejected(rejection(code, why));
     // Every request is longer than this header, whose last byte is the length of a name.
     let Some(&[version, command, _, kind, name_length]) = bytes.first_chunk() else {
         return Parsed::Needs(5 - bytes.len());
@@ -138,16 +111,4 @@ pub(super) fn request(bytes: &[u8]) -> Parsed<Service> {
         _ => named_service(&String::from_utf8_lossy(address), port),
     };
     service.map_or_else(|why| reject(Code::NotAllowed, &why), Parsed::Done)
-}
-
-/// Returns the service for a host's name. Browsers also send IP addresses as names.
-fn named_service(name: &str, port: u16) -> Result<Service, String> {
-    match name.trim_matches(['[', ']']).parse() {
-        Ok(ip) => Ok(tcp_port(ip, port)),
-        Err(_) => LanService::host(name, port).map(Service::Lan),
-    }
-}
-
-fn tcp_port(ip: IpAddr, port: u16) -> Service {
-    Service::Port(Port { addr: SocketAddr::new(ip.to_canonical(), port), is_udp: false })
 }

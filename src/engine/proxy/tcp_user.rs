@@ -1,4 +1,4 @@
-//! Finds the user that owns the other end of a TCP connection on loopback, for the SOCKS proxy.
+//! Finds the user that owns the other end of a TCP connection on loopback, for the proxy.
 //!
 //! TCP has no `SO_PEERCRED`, so the kernel's table of sockets is searched for the client's socket. A socket
 //! that its process has closed has the inode 0 there, and may show root as its user. Such a socket has no user.
@@ -14,11 +14,12 @@ use rustix::net::{
 };
 use socket2::Socket;
 
+use super::canonical;
+
 /// Returns the user ID of the client of an accepted connection, or `None` if the client is gone or hidden.
 pub(super) fn of_client(accepted: &Socket) -> Option<u32> {
-    let canonical = |addr: SocketAddr| SocketAddr::new(addr.ip().to_canonical(), addr.port());
-    let client = canonical(accepted.peer_addr().ok()?.as_socket()?);
-    let server = canonical(accepted.local_addr().ok()?.as_socket()?);
+    let client = canonical(accepted.peer_addr())?;
+    let server = canonical(accepted.local_addr())?;
     // Reading `/proc` takes milliseconds, but the kernels of routers often lack sock_diag.
     let entry = ask_sock_diag(client, server).or_else(|| search_proc(client, server))?;
     (entry.inode != 0).then_some(entry.user)
