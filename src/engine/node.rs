@@ -282,11 +282,11 @@ impl Node {
         }
         self.guess_networks();
         self.listen(config)?;
-        self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
-        self.with_rooms(|rooms, node| rooms.begin(config, node)).transpose()?;
         if config.nick.is_some() {
             self.choices.set_nick(config.nick.as_ref());
         }
+        self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
+        self.with_rooms(|rooms, node| rooms.begin(config, node)).transpose()?;
         self.with_contacts(Contacts::begin);
         self.with_rooms(|rooms, node| rooms.poll_leaves(Instant::now(), node));
         Ok(())
