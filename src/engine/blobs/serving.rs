@@ -123,7 +123,7 @@ impl Blobs {
     /// Returns this node's status for an offered large payload. If this node is a keeper of the room (it
     /// stores the room's history but cannot read it), it starts fetching the large payload.
     fn on_offered(&mut self, room: &Room, payload: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
-        if view.rooms.membership().is_keeper_of(room) {
+        if view.rooms.membership().privacy().is_keeper_of(room) {
             let at = self.cache.find_or_insert(room, payload.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             // An entry that no message refers to expires at once, as does the one that was just inserted.

@@ -428,7 +428,7 @@ impl Mail {
             let expired = self.store.expire_for(&message).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }
-        directory.seen.mark_addressed(to, rooms.membership().nick_of(&to));
+        directory.seen.mark_addressed(to, rooms.membership().names().nick_of(&to));
         let direct = self.to_direct(&message, &directory).ok_or_else(invalid)?;
         self.store.messages.push(message);
         self.retry_routes_to(&to, now);

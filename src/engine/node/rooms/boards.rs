@@ -158,7 +158,7 @@ impl RoomServices {
     fn rooms_in_scope(&self, scope: &Scope, fleet: &[Grantee]) -> Result<Vec<Room>, Refusal> {
         let membership = self.rooms.membership();
         let mut rooms = membership.room_names().to_vec();
-        rooms.retain(|room| membership.is_private(room) && !membership.is_keeper_of(room));
+        rooms.retain(|room| membership.is_private(room) && !membership.privacy().is_keeper_of(room));
         match &scope.room {
             Some(room) if rooms.contains(room) => Ok(vec![room.clone()]),
             Some(room) if membership.room_names().contains(room) => Err(Refusal::NotPrivate(room.clone())),

@@ -54,7 +54,7 @@ impl ContactHooks for RoomServices {
         let membership = self.rooms.membership();
         if !features::PAIRING.is_built || !membership.is_private(room) {
             Err(Refusal::NotPrivate(room.clone()))
-        } else if membership.is_keeper_of(room) || membership.leaf(room).is_some() {
+        } else if membership.privacy().is_keeper_of(room) || membership.leaf(room).is_some() {
             Err(Refusal::Contact(format!(
                 "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give the \
                  permission to a contact or a peer ID"

@@ -419,7 +419,7 @@ impl RoomServices {
                 "a hub needs a history on disk; start the node with --remember or --history",
             ),
             (
-                membership.leaf(&room).is_some() || membership.is_keeper_of(&room),
+                membership.leaf(&room).is_some() || membership.privacy().is_keeper_of(&room),
                 "only a member can be a hub",
             ),
             (

@@ -151,7 +151,7 @@ impl Bridge<'_> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
         let can_write = membership.topic_of(room).is_some()
             && membership.knows_private_room(room)
-            && !membership.is_keeper_of(room)
+            && !membership.privacy().is_keeper_of(room)
             && membership.exclusion(room, clocks).is_none();
         if !can_write {
             return Some("the node cannot write in the room");

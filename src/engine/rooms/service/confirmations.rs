@@ -264,7 +264,7 @@ impl Confirmation {
                 _ => return None,
             };
             let peer = lagging.peer;
-            let nick = shared.membership.nick_of(&lagging.peer);
+            let nick = shared.membership.names().nick_of(&lagging.peer);
             let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
             let sentence = format!("some messages have not reached {name} ({peer}): {why}");
             if verdict.is_some() {

@@ -340,11 +340,6 @@ impl Membership {
         self.privacy.private_rooms.has(room)
     }
 
-    /// Whether this node is a keeper of a room.
-    pub(crate) fn is_keeper_of(&self, room: &Room) -> bool {
-        self.privacy.is_keeper_of(room)
-    }
-
     /// Whether this node is a member of a room that has a keeper.
     pub(crate) fn has_keeper(&self, room: &Room) -> bool {
         self.privacy.private_rooms.get(room).is_some_and(|access| access.has_keeper())

@@ -29,7 +29,7 @@ pub(super) fn presented_batch(room: &Room, entry: &Entry, origin: Origin, shared
 
 /// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message.
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
-    batch.nick = shared.membership.shown_name(room, &batch.author, batch.nick.take());
+    batch.nick = shared.membership.names().shown_in(room, &batch.author, batch.nick.take());
     if shared.membership.moderation().is_muted(&batch.author)
         || batch.message.as_ref().is_some_and(|message| is_of_muted_leaves(room, message, shared))
     {

@@ -349,7 +349,7 @@ impl Privacy {
     }
 
     /// Whether this node is a keeper of a room.
-    pub(super) fn is_keeper_of(&self, room: &Room) -> bool {
+    pub(crate) fn is_keeper_of(&self, room: &Room) -> bool {
         self.private_rooms.get(room).is_some_and(Access::is_keeper)
     }
 

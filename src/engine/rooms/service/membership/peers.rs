@@ -1,8 +1,6 @@
 //! The methods of `Membership` that pass on changes of names and of the denied peers. `names.rs` decides which
 //! name is shown, and `Moderation` whose messages are accepted.
 
-use libp2p::PeerId;
-
 use super::{
     Membership,
     names::{Names, PeerNames},
@@ -52,16 +50,6 @@ impl Membership {
         if features::EDITOR.is_built {
             self.event_bus().set_own_names([Some(self.nick().clone()), self.names().person_of(&self.local)]);
         }
-    }
-
-    /// Returns the nickname that a peer uses in any room.
-    pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        self.names().nick_of(peer)
-    }
-
-    /// Returns the name to show for a peer in a room. See [`PeerNames::shown_in`].
-    pub(crate) fn shown_name(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
-        self.names().shown_in(room, peer, nick)
     }
 
     /// Collects the roster names that nicknames must not imitate. Call it when the rooms or a roster may have

@@ -475,7 +475,7 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Batch {
     let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
         // The disk has no names of a private room's members.
-        head.nick = shared.membership.nick_of(&run.author).or_else(|| "a member".parse().ok());
+        head.nick = shared.membership.names().nick_of(&run.author).or_else(|| "a member".parse().ok());
     }
     present(room, &mut head, shared);
     head
