@@ -35,6 +35,18 @@ pub(crate) const ROOMS: Feature = Feature {
     noun: "rooms, which the builds 'router' and 'full' have",
 };
 
+/// Waits for an event of the rooms.
+#[cfg(feature = "rooms")]
+pub(crate) fn next_of_rooms<F: Future>(event: Option<F>) -> impl Future<Output = Option<F::Output>> {
+    futures::future::OptionFuture::from(event)
+}
+
+/// Never completes. Unlike [`next_if`], it does not store the future, so not even the code that drops it is linked.
+#[cfg(not(feature = "rooms"))]
+pub(crate) fn next_of_rooms<F: Future>(_: Option<F>) -> std::future::Pending<Option<F::Output>> {
+    std::future::pending()
+}
+
 /// Whether this build has the feature `access`, which brings three parts whose own features imply rooms.
 /// Wherever pairing meets rooms, the rooms can be private.
 const HAS_ACCESS: bool = cfg!(feature = "access");

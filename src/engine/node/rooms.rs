@@ -33,7 +33,10 @@ use std::time::{Instant, SystemTime};
 use libp2p::{PeerId, Swarm, identity::Keypair};
 
 use self::{devices::DeviceView, leaf_links::LeafLinks, monitoring::Readiness, payloads::LargePayloads};
-pub(super) use self::{events::Event, membership::join_hint};
+pub(super) use self::{
+    events::{Event, OptionalEvent},
+    membership::join_hint,
+};
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
 use crate::{
     base::{

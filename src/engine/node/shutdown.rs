@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_channel::Sender;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use libp2p::PeerId;
 use smol::future;
 
@@ -97,7 +97,8 @@ impl Node {
     /// time, if the MQTT server has delayed the shutdown.
     pub(super) async fn shut_down(mut self) {
         self.connections.store.end(&self.connections.book).await;
-        self.rooms.run(|rooms| rooms.save()).await;
+        // The futures of the rooms are boxed, so that a build without them has no code to drop one.
+        self.rooms.run(|rooms| rooms.save().boxed_local()).await;
         self.contacts.flush().await;
         self.tunnels.run(|tunnels| tunnels.forwards().flush()).await;
         self.choices.flush().await;
@@ -109,7 +110,7 @@ impl Node {
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
-        self.rooms.run(|rooms| rooms.close()).await;
+        self.rooms.run(|rooms| rooms.close().boxed_local()).await;
         self.api.shutdown.answer(&self.api.faults);
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {

@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use futures::{FutureExt, StreamExt, future::OptionFuture};
+use futures::{FutureExt, StreamExt};
 use libp2p::{Stream, swarm::SwarmEvent};
 use smol::future;
 
@@ -18,7 +18,11 @@ use super::{
     throttling::{self, Throttling},
 };
 use crate::{
-    base::{accounts::Account, bell::Bell, features},
+    base::{
+        accounts::Account,
+        bell::Bell,
+        features::{self, Optional},
+    },
     engine::{
         api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
         pairing::Pairing,
@@ -46,7 +50,7 @@ pub(super) enum LoopEvent {
     /// An event of NAT traversal.
     Traversal(nat::Event),
     /// An event of the rooms, or of a subsystem that stands on them.
-    Rooms(rooms::Event),
+    Rooms(rooms::OptionalEvent),
     /// A client's ping was answered, or has timed out.
     Ping(Box<Ping>),
     /// A peer asks this relay for the IP addresses at the other ends of its circuits.
@@ -104,8 +108,7 @@ fn when_woken<T>(bell: &Bell, mut future: Pin<&mut dyn Future<Output = T>>) -> i
 
 /// Waits for an event of the rooms. Never completes in a build without them.
 fn of_rooms(event: Option<impl Future<Output = rooms::Event>>) -> impl Future<Output = LoopEvent> {
-    let event = OptionFuture::from(event).map(|event| event.map_or(LoopEvent::Timer, LoopEvent::Rooms));
-    features::next_if(|| features::ROOMS.is_built, event)
+    features::next_of_rooms(event).map(|mut event| LoopEvent::Rooms(Optional::new(|| event.take())))
 }
 
 impl Node {

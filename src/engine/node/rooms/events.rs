@@ -8,7 +8,10 @@ use smol::future;
 
 use super::{RoomServices, mesh, mesh_mut, relay_roles};
 use crate::{
-    base::{accounts::Account, features},
+    base::{
+        accounts::Account,
+        features::{self, Optional},
+    },
     engine::{
         blobs,
         direct::{self, Mail},
@@ -36,6 +39,9 @@ pub(crate) enum Event {
     Leaves(leaves::Event),
 }
 
+/// Holds an event so that a build without rooms has no code to drop one.
+pub(crate) type OptionalEvent = Optional<Option<Event>, { features::ROOMS.is_built as usize }>;
+
 impl RoomServices {
     /// Returns futures for the next heartbeat, the next event of the rooms, and that of the leaves.
     ///
@@ -55,7 +61,8 @@ impl RoomServices {
         (pulse.next(Pulse::next).map(Event::Pulse), of_rooms, leaves.next().map(Event::Leaves))
     }
 
-    pub(crate) fn on_event(&mut self, event: Event, node: &mut Parts<'_>) {
+    pub(crate) fn on_event(&mut self, mut event: OptionalEvent, node: &mut Parts<'_>) {
+        let Some(event) = event.get_mut().and_then(Option::take) else { return };
         match event {
             Event::Pulse(event) => {
                 self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
