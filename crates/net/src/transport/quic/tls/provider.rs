@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use libp2p::identity::ed25519;
 use rustls::{
-    SignatureScheme, SupportedCipherSuite,
+    NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
     crypto::{
-        CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom, WebPkiSupportedAlgorithms,
+        ActiveKeyExchange, CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom, SharedSecret,
+        SupportedKxGroup, WebPkiSupportedAlgorithms,
         ring::{
             cipher_suite::{TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256},
-            kx_group::{SECP256R1, X25519},
+            kx_group::SECP256R1,
         },
     },
     pki_types::{
@@ -21,6 +22,7 @@ use rustls::{
 };
 use warren_base::random;
 use webpki::ring::ECDSA_P256_SHA256;
+use x25519_dalek::{PublicKey, StaticSecret};
 
 /// The accepted keys and signatures of a certificate.
 ///
@@ -54,10 +56,51 @@ impl SignatureVerificationAlgorithm for Ed25519 {
     }
 }
 
+/// X25519 with the implementation that Noise uses. That of ring would add 9 kB packed (armv7).
+#[derive(Debug)]
+struct X25519;
+
+impl SupportedKxGroup for X25519 {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, rustls::Error> {
+        let secret = StaticSecret::from(random::bytes::<32>().map_err(|_| GetRandomFailed)?);
+        Ok(Box::new(KeyExchange { public: PublicKey::from(&secret), secret }))
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::X25519
+    }
+}
+
+/// This end's keys for one handshake.
+struct KeyExchange {
+    secret: StaticSecret,
+    public: PublicKey,
+}
+
+impl ActiveKeyExchange for KeyExchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, rustls::Error> {
+        let peer: [u8; 32] = peer.try_into().map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
+        let shared = self.secret.diffie_hellman(&peer.into());
+        // RFC 8446, section 7.4.2: a key of small order gives a secret of zeros, which must be refused.
+        if !shared.was_contributory() {
+            return Err(PeerMisbehaved::InvalidKeyShare.into());
+        }
+        Ok(shared.as_bytes()[..].into())
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        self.public.as_bytes()
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::X25519
+    }
+}
+
 pub(super) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: cipher_suites(),
-        kx_groups: vec![X25519, SECP256R1],
+        kx_groups: vec![&X25519, SECP256R1],
         signature_verification_algorithms: SIGNATURES,
         secure_random: &Ring,
         key_provider: &Ring,
@@ -106,5 +149,20 @@ impl KeyProvider for Ring {
     /// Is never called, because [`super::own`] creates all signing keys without the provider.
     fn load_private_key(&self, _key: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, rustls::Error> {
         Err(rustls::Error::General("keys are made, not loaded".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn x25519_agrees_with_ring_and_refuses_bad_keys() {
+        let theirs = rustls::crypto::ring::kx_group::X25519.start().expect("a key");
+        let ours = X25519.start_and_complete(theirs.pub_key()).expect("a secret");
+        let secret = theirs.complete(&ours.pub_key).expect("a secret");
+        assert_eq!(ours.secret.secret_bytes(), secret.secret_bytes());
+        assert!(X25519.start_and_complete(&[0; 32]).is_err());
+        assert!(X25519.start_and_complete(&[9; 31]).is_err());
     }
 }
