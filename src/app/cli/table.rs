@@ -217,7 +217,7 @@ options! {
     /// peer ID of a node for `warren ctl --all`, `warren exec` and /fleet at --metrics, or 'room NAME' for the members of a
     /// private room; may be repeated (default: the members of all rooms, for which `ctl --all` has only a few commands;
     /// for `exec`, those of the only private room)
-    fleet: Vec<String> = value("peer").reloads().needs(features::FLEET);
+    fleet: Vec<String> = value("peer").reloads().needs(features::ROOM_CONTROL);
 
     /// label by which `warren exec` and `warren ask --any` select this node; may be repeated
     tag: Vec<String> = value("tag").reloads().needs(features::EXEC);
