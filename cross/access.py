@@ -4,6 +4,7 @@
 It takes over the state and the options of a full node, pairs, forwards a port, and hands the state back.
 """
 
+import contextlib
 import sys
 from pathlib import Path
 
@@ -69,7 +70,8 @@ def prove(lab: Lab, access: list[str]) -> None:
         for command in "devices", "contacts", "allow", "ping laptop", "remove laptop":
             shown = machine.run(*access, *command.split())
             check(f"{command} shows the laptop", "laptop" in shown, shown)
-        check("the removal ends the connection", far.recv(1) == b"")
+        with contextlib.suppress(ConnectionResetError):
+            check("the removal ends the connection", far.recv(1) == b"")
 
     router.stop()
     check("the other files are untouched", files(machine) == before)

@@ -78,15 +78,15 @@ impl Config {
         let (file, mut all) = file::ConfigFile::read(&given)?;
         let config_file_room_count = all.room.len();
         all.merge(&given);
+        // OpenWrt's init script asks in this way which options a build has.
+        if given.check {
+            given.check_built()?;
+        }
         if let Some(fault) = without_rooms::leave_out(&mut all) {
             if given.check {
                 print_error(&fault);
             }
             all.skipped.push(fault);
-        }
-        // OpenWrt's init script asks in this way which options a build has.
-        if given.check {
-            given.check_built()?;
         }
         // `all` is stored for reloads as it is now. In `options`, the room file and the names are resolved.
         let mut options = all.clone();

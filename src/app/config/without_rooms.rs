@@ -26,9 +26,8 @@ pub(super) fn leave_out(options: &mut NodeOptions) -> Option<String> {
     if names.is_empty() {
         return None;
     }
+    let names = names.join(", ");
     Some(format!(
-        "these options have no effect: {}. This warren was built without {}; remove them, or change the build",
-        names.join(", "),
-        features::ROOMS.noun
+        "this build has no rooms, so these options have no effect: {names}; remove them, or use a larger build"
     ))
 }
