@@ -14,7 +14,7 @@ use warren_sim::in_virtual_time;
 
 use super::{Home, stop};
 use crate::{
-    net::{LOOPBACK, Node, Program, finish},
+    net::{LOOPBACK, Node, Program, finish, until},
     streams::Silent,
 };
 
@@ -181,20 +181,24 @@ fn a_closed_room_shares_no_history_and_keeps_its_own_on_the_disk() {
     fs::rename(&keys, &backup).expect("moved");
 
     let mut ada = home.start(&["--room", "family", "--room", "den"]);
-    // A node compares no history before it has loaded the room's log, which a message waits for.
     ada.meets(&home.stranger);
     ada.done("send", &[("room", "den"), ("text", "something to write")]);
-    let mut peer = smol::block_on(Silent::dial_as(&Keypair::generate_ed25519(), &ada.addr));
-    let is_answered = ["den", "family"].map(|room| {
+    let dial = || smol::block_on(Silent::dial_as(&Keypair::generate_ed25519(), &ada.addr));
+    let is_answered = |peer: &mut Silent, room: &str| {
         let hello = Hello::new(&room.parse().expect("a name"), Timestamp::default(), true, &Pass::default());
         let mut stream = smol::block_on(peer.open("/warren/history/1.0.0"));
         smol::block_on(peer.drive(async {
-            stream.write_all(&hello.encode_length_delimited_to_vec()).await.expect("written");
-            stream.flush().await.expect("written");
-            stream.read_exact(&mut [0]).await.is_ok()
+            // A node that refuses may reset the stream before the greeting is written.
+            stream.write_all(&hello.encode_length_delimited_to_vec()).await.is_ok()
+                && stream.flush().await.is_ok()
+                && stream.read_exact(&mut [0]).await.is_ok()
         }))
-    });
-    assert_eq!(is_answered, [true, false]);
+    };
+    // A node refuses exchanges in a room until its first one there, with the stranger, has ended.
+    let mut peer = dial();
+    until("the open room's history is shared", || is_answered(&mut peer, "den").then_some(()));
+    // This is another peer, since the first may have used up its rate of exchanges.
+    assert!(!is_answered(&mut dial(), "family"));
     stop(ada);
     assert!(!Path::new(&home.path("rooms/00000002.log")).exists(), "the files were replaced");
 
