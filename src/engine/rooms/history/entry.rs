@@ -9,12 +9,15 @@ use libp2p::PeerId;
 
 use super::version::Version;
 use crate::{
-    base::model::{
-        MessageId, Timestamp,
-        batch::Origin,
-        cursor::{Author, Position, SequenceNumber, author_of},
-        dating::{Dating, Steady},
-        spans::Span,
+    base::{
+        features,
+        model::{
+            MessageId, Timestamp,
+            batch::Origin,
+            cursor::{Author, Position, SequenceNumber, author_of},
+            dating::{Dating, Steady},
+            spans::Span,
+        },
     },
     engine::api::start_point::MessageInfo,
 };
@@ -193,7 +196,8 @@ impl Entry {
 
     /// Whether only the disk has the envelope of this retained value.
     pub(crate) fn is_shed(&self) -> bool {
-        self.shed_bytes > 0
+        // Only a disk can take an envelope, and the test lets other builds drop the code for shed values.
+        features::HISTORY.is_built && self.shed_bytes > 0
     }
 
     /// Returns a copy of the entry that has its envelope. A shed envelope is taken from `loaded`, the answer
