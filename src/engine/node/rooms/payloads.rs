@@ -193,14 +193,13 @@ impl LargePayloads {
         if !features::HAS_LARGE {
             return;
         }
-        let references = rooms.take_references();
-        let replaced = rooms.take_replaced();
+        let changes = rooms.take_references();
         let forgotten = rooms.take_forgotten();
         let Some((payloads, view)) = self.store_and_view(rooms, mesh) else { return };
-        for reference in references {
+        for reference in changes.references {
             payloads.on_reference(reference, &view);
         }
-        for (room, message) in &replaced {
+        for (room, message) in &changes.replaced {
             payloads.on_replaced(room, *message, view.now);
         }
         for room in &forgotten {

@@ -1,21 +1,15 @@
 //! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
-//! that owns the state.
+//! that owns the state. The methods that read the log are in `listing.rs`, `search.rs` and `readers.rs`.
 
-use std::ops::Range;
-
-use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
     Context, Rooms,
     bridge::Bridge,
     clocks::Clocks,
-    large::{Claim, Reference, Referrer},
-    listing,
+    large::{Claim, References},
     membership::{Membership, RosterEditor},
-    readers::{self, FollowRequest},
     room_log::RoomLog,
-    search,
 };
 use crate::{
     base::{
@@ -25,17 +19,7 @@ use crate::{
         model::{HistoryExtent, Nick, Room, dating::millis, invitation::secret::RoomId, large::PayloadId},
     },
     engine::{
-        api::{
-            Answer, Earlier, Paging, Refusal, SendMode, Start, Submission,
-            filter::SubjectFilter,
-            internal::{Responder, Retained},
-            log_page::LogPage,
-            reply,
-            revising::ReviseRequest,
-            roster::Roster,
-            search::Search,
-            walk::Walk,
-        },
+        api::{Answer, AnswerSender, Refusal, SendMode, Submission, revising::ReviseRequest, roster::Roster},
         rooms::Settings,
     },
 };
@@ -128,7 +112,7 @@ impl Rooms {
         room: Option<Room>,
         messages: Vec<Submission>,
         mode: SendMode,
-        client: (u32, Option<Sender<Result<Answer, Refusal>>>),
+        client: (u32, Option<AnswerSender>),
         cx: &mut Context<'_>,
     ) {
         self.sending.send_messages(room, messages, mode, client, &mut self.shared, cx);
@@ -141,7 +125,7 @@ impl Rooms {
         &mut self,
         request: ReviseRequest,
         mode: SendMode,
-        client: (u32, Sender<Result<Answer, Refusal>>),
+        client: (u32, AnswerSender),
         cx: &mut Context<'_>,
     ) {
         self.sending.revise(request, mode, client, &mut self.shared, cx);
@@ -160,12 +144,7 @@ impl Rooms {
 
     /// Answers when the neighbours in a room have the latest `count` messages of this node, or are known not
     /// to.
-    pub(crate) fn confirm(
-        &mut self,
-        room: Option<Room>,
-        count: u32,
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
+    pub(crate) fn confirm(&mut self, room: Option<Room>, count: u32, answer: AnswerSender) {
         self.confirmations.confirm(room, count, answer, &self.sending, &self.shared);
     }
 
@@ -176,12 +155,7 @@ impl Rooms {
 
     /// Withdraws an unsent message from the outbox: the message with this ID, or else the latest message of a
     /// room.
-    pub(crate) fn unsend(
-        &mut self,
-        room: Option<Room>,
-        id: Option<u64>,
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
+    pub(crate) fn unsend(&mut self, room: Option<Room>, id: Option<u64>, answer: AnswerSender) {
         self.sending.unsend(room, id, answer, &self.shared);
     }
 
@@ -211,24 +185,6 @@ impl Rooms {
         self.sending.next_place(room).number
     }
 
-    /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
-    /// retained values.
-    pub(crate) fn follow(
-        &mut self,
-        room: Option<Room>,
-        start: Start,
-        wants_retained: bool,
-        filter: Option<SubjectFilter>,
-        client: u32,
-    ) -> Result<Answer, Refusal> {
-        let own_run = |room: &Room| self.sending.next_place(room).run;
-        self.readers.follow(
-            FollowRequest { room, start, wants_retained, filter, client },
-            &own_run,
-            &mut self.shared,
-        )
-    }
-
     /// Answers whether the node still has all messages that a client has queued and that no member has
     /// fetched. See [`RoomLog::check_queued_messages_kept`].
     pub(crate) fn check_queued_messages_kept(
@@ -236,59 +192,10 @@ impl Rooms {
         room: &Room,
         client: u32,
         has_body: &dyn Fn(PayloadId) -> bool,
-        answer: Sender<Result<Answer, Refusal>>,
+        answer: AnswerSender,
     ) {
         self.shared.log.check_queued_messages_kept(room, client, has_body, answer);
         self.route_answers();
-    }
-
-    /// Answers with the next retained values and deletions of a walk. Without a walk, answers with the
-    /// subjects of all retained values.
-    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>, responder: Responder<Retained>) {
-        match self.membership().resolve_room(Some(room)) {
-            Ok(room) => readers::list_retained(room, walk, responder, &mut self.shared),
-            Err(refusal) => responder.send(Err(refusal)),
-        }
-        self.route_answers();
-    }
-
-    /// Answers with the latest messages of a room from before a time, the oldest first.
-    pub(crate) fn list_history(
-        &mut self,
-        room: Option<Room>,
-        before: Option<u64>,
-        limit: usize,
-        wanted: (&Earlier, Paging),
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
-        match self.shared.resolve_readable_room(room, wanted.0) {
-            Ok(room) => listing::answer(room, before, limit, wanted, answer, &mut self.shared),
-            Err(refusal) => reply(&answer, Err(refusal)),
-        }
-        self.route_answers();
-    }
-
-    /// Searches the next page of the history, and answers with the updated `search`.
-    pub(crate) fn scan(&mut self, search: Box<Search>, answer: Sender<Result<Answer, Refusal>>) {
-        search::scan(search, answer, &mut self.shared);
-        self.route_answers();
-    }
-
-    /// Answers with the payloads of the retained values of some subjects, which are given as hashes.
-    pub(crate) fn payloads(&mut self, room: &Room, subjects: Vec<u64>, responder: Responder<Vec<Vec<u8>>>) {
-        readers::payloads(room.clone(), subjects, responder, &mut self.shared);
-        self.route_answers();
-    }
-
-    /// Answers with the page of a room's log at the beginning of some offsets.
-    pub(crate) fn log_page(&mut self, room: &Room, offsets: Range<u64>, responder: Responder<LogPage>) {
-        readers::read_log_page(room, offsets, responder, &mut self.shared);
-        self.route_answers();
-    }
-
-    /// Visits the authors of the latest messages, with the nicknames that they had then.
-    pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
-        listing::visit_authors(visit, &self.shared);
     }
 
     /// Returns the extent of the history of each joined room, and of other rooms in which queued messages
@@ -327,19 +234,8 @@ impl Rooms {
         self.log().history().is_retained_value(room, claim.time, &claim.id)
     }
 
-    /// Collects the large payloads among the retained values that were read from disk, for
-    /// [`Self::take_references`].
-    pub(crate) fn note_retained(&mut self, room: &Room) {
-        self.references.note_retained(room, &self.shared);
-    }
-
-    /// Takes the references to large payloads that have entered the log since the last call.
-    pub(crate) fn take_references(&mut self) -> Vec<Reference> {
-        self.references.take_references()
-    }
-
-    /// Takes the messages that were edited or deleted since the last call.
-    pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
-        self.references.take_replaced()
+    /// Takes the changes of the log that the store of large payloads has yet to get.
+    pub(crate) fn take_references(&mut self) -> References {
+        std::mem::take(&mut self.references)
     }
 }

@@ -1,7 +1,7 @@
 //! Collects the references to large payloads that enter a room's log. The node takes the references from
 //! here, and passes them to the store that fetches and keeps large payloads.
 
-use super::{privacy::decode_batch, shared::Shared};
+use super::{Rooms, privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
         features,
@@ -19,12 +19,12 @@ use crate::{
 
 /// The changes of the log that the store of large payloads has yet to get.
 #[derive(Default)]
-pub(super) struct References {
+pub(crate) struct References {
     /// Large payloads that have entered the log.
-    references: Vec<Reference>,
+    pub(crate) references: Vec<Reference>,
     /// Messages that were edited or deleted. If such a message was an attachment, its large payload may no
     /// longer be needed.
-    replaced: Vec<(Room, Referrer)>,
+    pub(crate) replaced: Vec<(Room, Referrer)>,
 }
 
 /// A large payload that was published in a room.
@@ -58,19 +58,21 @@ pub(crate) struct Claim {
     pub(crate) is_command: bool,
 }
 
+impl Rooms {
+    /// Collects the large payloads among a room's retained values after they were read from disk. Older
+    /// retained values have no position in the log, and so never reach [`References::note_large`].
+    pub(crate) fn note_retained(&mut self, room: &Room) {
+        for entry in self.shared.log.history().retained(room) {
+            self.references.note_stored(room, entry, &self.shared);
+        }
+    }
+}
+
 impl References {
-    /// Collects a batch for [`Self::take_references`], if it has a large payload.
+    /// Collects a batch, if it has a large payload.
     pub(super) fn note_large(&mut self, room: &Room, batch: &Batch, shared: &Shared) {
         if features::HAS_LARGE {
             self.references.extend(reference(room, batch, shared.clocks.steady(), shared));
-        }
-    }
-
-    /// Collects the large payloads among a room's retained values after they were read from disk. Older
-    /// retained values have no position in the log, and so never reach [`Self::note_large`].
-    pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
-        for entry in shared.log.history().retained(room) {
-            self.note_stored(room, entry, shared);
         }
     }
 
@@ -80,20 +82,11 @@ impl References {
         self.references.extend(batch.and_then(|batch| reference(room, &batch, entry.arrived, shared)));
     }
 
-    /// Collects an edited or deleted message for [`Self::take_replaced`].
+    /// Collects an edited or deleted message.
     pub(super) fn note_replaced(&mut self, room: &Room, entry: &Entry) {
         if features::HAS_LARGE {
             self.replaced.push((room.clone(), (entry.author(), entry.time)));
         }
-    }
-
-    pub(super) fn take_references(&mut self) -> Vec<Reference> {
-        std::mem::take(&mut self.references)
-    }
-
-    /// Takes the messages that were edited or deleted since the last call.
-    pub(super) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
-        std::mem::take(&mut self.replaced)
     }
 }
 

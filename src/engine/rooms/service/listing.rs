@@ -4,6 +4,7 @@
 use libp2p::PeerId;
 
 use super::{
+    Rooms,
     presentation::{fill_quotes_from_page, messages_of},
     readers::with_envelopes,
     shared::Shared,
@@ -50,23 +51,46 @@ struct Listing {
     is_complete: bool,
 }
 
-/// Answers with the latest messages from before a time, the oldest first.
-pub(super) fn answer(
-    room: Room,
-    before: Option<u64>,
-    limit: usize,
-    wanted: (&Earlier, Paging),
-    answer: AnswerSender,
-    shared: &mut Shared,
-) {
-    shared.want_history(&room);
-    if !shared.log.has_disk() {
-        let messages = latest_in_memory(&room, before, limit, wanted, shared);
-        return reply(&answer, Ok(Answer::History(room, messages)));
+impl Rooms {
+    /// Answers with the latest messages of a room from before a time, the oldest first.
+    pub(crate) fn list_history(
+        &mut self,
+        room: Option<Room>,
+        before: Option<u64>,
+        limit: usize,
+        wanted: (&Earlier, Paging),
+        answer: AnswerSender,
+    ) {
+        let shared = &mut self.shared;
+        let room = match shared.resolve_readable_room(room, wanted.0) {
+            Ok(room) => room,
+            Err(refusal) => return reply(&answer, Err(refusal)),
+        };
+        shared.want_history(&room);
+        if !shared.log.has_disk() {
+            let messages = latest_in_memory(&room, before, limit, wanted, shared);
+            return reply(&answer, Ok(Answer::History(room, messages)));
+        }
+        let listing = new_listing(before, limit, wanted, shared);
+        let max_retained_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
+        tasks::answer(room, answer, |task| list(task, listing, max_retained_bytes), shared);
+        self.route_answers();
     }
-    let listing = new_listing(before, limit, wanted, shared);
-    let max_retained_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
-    tasks::answer(room, answer, |task| list(task, listing, max_retained_bytes), shared);
+
+    /// Visits the authors of the latest messages, with the nicknames that they had then.
+    pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+        let shared = &self.shared;
+        let paging = Paging { has_attachments: false, is_exact: true };
+        for room in shared.membership.joined().names() {
+            for message in
+                latest_in_memory(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared)
+            {
+                if let Some(author) = &message.author {
+                    visit(author, message.nick.as_ref());
+                }
+            }
+        }
+    }
 }
 
 /// Reads the history backwards until the listing is complete.
@@ -87,18 +111,6 @@ async fn list(task: Task, mut listing: Listing, max_retained_bytes: usize) -> Re
         listing = task.with(move |room, rooms| listing.with_entries(room, &found, &rooms.shared)).await;
     }
     Ok(Answer::History(task.room, listing.finish()))
-}
-
-/// Visits the authors of the latest messages, with the nicknames that they had then.
-pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), shared: &Shared) {
-    let paging = Paging { has_attachments: false, is_exact: true };
-    for room in shared.membership.joined().names() {
-        for message in latest_in_memory(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
-            if let Some(author) = &message.author {
-                visit(author, message.nick.as_ref());
-            }
-        }
-    }
 }
 
 /// Returns the latest messages in memory from before a time, the oldest first.

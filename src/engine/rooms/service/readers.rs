@@ -12,13 +12,10 @@ mod retained;
 
 use std::time::Instant;
 
+pub(super) use self::retained::with_envelopes;
 use self::{backlog::Backlog, pages::Page};
-pub(super) use self::{
-    log_pages::read_log_page,
-    retained::{list_retained, payloads, with_envelopes},
-};
 use super::{
-    Context,
+    Context, Rooms,
     presentation::{present, presented_batch},
     shared::Shared,
 };
@@ -64,15 +61,66 @@ pub(super) struct Readers {
     paused_until: FlatMap<Room, Instant>,
 }
 
-/// A client's request to read a room.
-pub(super) struct FollowRequest {
-    /// The room, by default the first that the node has joined.
-    pub(super) room: Option<Room>,
-    pub(super) start: Start,
-    /// Whether the client first gets the retained values.
-    pub(super) wants_retained: bool,
-    pub(super) filter: Option<SubjectFilter>,
-    pub(super) client: u32,
+impl Rooms {
+    /// Makes a client a follower of a room from `start` on. With `wants_retained`, the client first gets the
+    /// retained values.
+    pub(crate) fn follow(
+        &mut self,
+        room: Option<Room>,
+        start: Start,
+        wants_retained: bool,
+        filter: Option<SubjectFilter>,
+        client: u32,
+    ) -> Result<Answer, Refusal> {
+        let shared = &mut self.shared;
+        let room = shared.membership.resolve_room(room)?;
+        let is_behind = !start.is_now();
+        // A visitor wants no history. A reader that needs earlier messages ends the visit, and `was_visited`
+        // is set if this reader is the first.
+        let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
+        let mut start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
+        let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
+        if !start_point.is_from_now && !start_point.is_resumed {
+            let entries = shared.log.history().entries(&room, Timestamp::default());
+            floors::set_floors(&mut start_point, &state.order.ledger, entries);
+        }
+        let cursor = start_point.cursor.clone();
+        // The reader pauses if messages in the log could overtake earlier messages that this node has yet to
+        // fetch. That can happen in two cases. First, the cursor comes from another log (it is not
+        // `is_native`), and stands in an earlier run of this node: the messages of the current run do not
+        // wait for the rest of that run. Second, the node has only visited the room, and so lacks all
+        // messages from before the visit.
+        let own_earlier_position = cursor
+            .latest(author_of(&shared.membership.local()))
+            .filter(|read| read.next.run != self.sending.next_place(&room).run && !start_point.is_native);
+        let has_messages_from_visit = was_visited && state.order.ledger.len() > 0;
+        let may_be_overtaken = own_earlier_position.is_some() || has_messages_from_visit;
+        let may_yet_fetch = !state.order.is_settled() && shared.log.history().is_on();
+        let mut walk = wants_retained.then(Walk::default);
+        if let Some(walk) = &mut walk {
+            walk.begin(shared.log.history().serial);
+        }
+        let is_from_other_log = start_point.is_from_other_log;
+        let pattern = filter.as_ref().map(|filter| filter.pattern().clone());
+        let mut feed =
+            Feed::follow(room.clone(), start_point, filter, walk, state.order.ledger.counts.length);
+        if shared.membership.leaf(&room).is_some() {
+            // A leaf reaches the room only through one member, its hub. So it has no neighbour to fetch from,
+            // and the hub does not repeat what an earlier start of the leaf has acknowledged.
+            if is_from_other_log && !shared.log.has_disk() {
+                let peer = Some(shared.membership.local());
+                let nick = leaf::HUB.parse().ok();
+                let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
+                feed.first_gap = Some(Box::new(gap));
+            }
+        } else if is_behind && may_be_overtaken && may_yet_fetch {
+            feed.is_paused = true;
+            self.readers.paused_until.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
+        }
+        shared.membership.event_bus().follow(client, feed);
+        shared.log.hurry_commit();
+        Ok(Answer::Following(room, cursor, pattern))
+    }
 }
 
 impl Readers {
@@ -135,62 +183,6 @@ impl Readers {
         if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(batch.message) {
             backlog.replace(&message);
         }
-    }
-
-    /// Makes a client a reader of a room. `own_run` returns the ID of this node's current run in a room.
-    pub(super) fn follow(
-        &mut self,
-        FollowRequest { room, start, wants_retained, filter, client }: FollowRequest,
-        own_run: &dyn Fn(&Room) -> u64,
-        shared: &mut Shared,
-    ) -> Result<Answer, Refusal> {
-        let room = shared.membership.resolve_room(room)?;
-        let is_behind = !start.is_now();
-        // A visitor wants no history. A reader that needs earlier messages ends the visit, and `was_visited`
-        // is set if this reader is the first.
-        let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
-        let mut start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
-        let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
-        if !start_point.is_from_now && !start_point.is_resumed {
-            let entries = shared.log.history().entries(&room, Timestamp::default());
-            floors::set_floors(&mut start_point, &state.order.ledger, entries);
-        }
-        let cursor = start_point.cursor.clone();
-        // The reader pauses if messages in the log could overtake earlier messages that this node has yet to
-        // fetch. That can happen in two cases. First, the cursor comes from another log (it is not
-        // `is_native`), and stands in an earlier run of this node: the messages of the current run do not
-        // wait for the rest of that run. Second, the node has only visited the room, and so lacks all
-        // messages from before the visit.
-        let own_earlier_position = cursor
-            .latest(author_of(&shared.membership.local()))
-            .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
-        let has_messages_from_visit = was_visited && state.order.ledger.len() > 0;
-        let may_be_overtaken = own_earlier_position.is_some() || has_messages_from_visit;
-        let may_yet_fetch = !state.order.is_settled() && shared.log.history().is_on();
-        let mut walk = wants_retained.then(Walk::default);
-        if let Some(walk) = &mut walk {
-            walk.begin(shared.log.history().serial);
-        }
-        let is_from_other_log = start_point.is_from_other_log;
-        let pattern = filter.as_ref().map(|filter| filter.pattern().clone());
-        let mut feed =
-            Feed::follow(room.clone(), start_point, filter, walk, state.order.ledger.counts.length);
-        if shared.membership.leaf(&room).is_some() {
-            // A leaf reaches the room only through one member, its hub. So it has no neighbour to fetch from,
-            // and the hub does not repeat what an earlier start of the leaf has acknowledged.
-            if is_from_other_log && !shared.log.has_disk() {
-                let peer = Some(shared.membership.local());
-                let nick = leaf::HUB.parse().ok();
-                let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
-                feed.first_gap = Some(Box::new(gap));
-            }
-        } else if is_behind && may_be_overtaken && may_yet_fetch {
-            feed.is_paused = true;
-            self.paused_until.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
-        }
-        shared.membership.event_bus().follow(client, feed);
-        shared.log.hurry_commit();
-        Ok(Answer::Following(room, cursor, pattern))
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {

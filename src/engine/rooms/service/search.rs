@@ -1,14 +1,12 @@
 //! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
 
-use async_channel::Sender;
-
-use super::{presentation::messages_of, shared::Shared};
+use super::{Rooms, presentation::messages_of, shared::Shared};
 use crate::{
     base::model::{Room, cursor::author_of, words::Words},
     engine::{
         api::{
-            Answer, Earlier, Refusal, reply,
+            Answer, AnswerSender, Earlier, Refusal, reply,
             search::{Bookmark, Search},
         },
         rooms::{
@@ -22,30 +20,34 @@ use crate::{
     },
 };
 
-/// Scans the next page of the history, and answers with the updated search.
-pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
-    let room = match shared.resolve_readable_room(search.room.take(), &Earlier::Conversation) {
-        // This node cannot read a private room that it only stores for others, or whose key it lacks.
-        Ok(room)
-            if shared.membership.privacy().is_keeper_of(&room)
-                || shared.membership.privacy().is_keyless(&room) =>
-        {
-            return reply(&answer, Err(shared.membership.privacy().why_closed(&room)));
-        }
-        Ok(room) => room,
-        Err(refusal) => return reply(&answer, Err(refusal)),
-    };
-    search.room = Some(room.clone());
-    let before = search.next.unwrap_or(Bookmark::before(0)).before;
-    shared.log.query(&room, Query::Page { before, only_chat: true }, move |room, found, rooms| {
-        // The user would mistake the hits in memory for those of the whole history.
-        if found.is_disk_unreadable {
-            let why = "the history on disk cannot be read; 'warren status' says what to do";
-            return reply(&answer, Err(Refusal::File(why.into())));
-        }
-        search.next = scan_page(room, &mut search, &found, &rooms.shared);
-        reply(&answer, Ok(Answer::Search(search)));
-    });
+impl Rooms {
+    /// Scans the next page of the history, and answers with the updated search.
+    pub(crate) fn scan(&mut self, mut search: Box<Search>, answer: AnswerSender) {
+        let shared = &mut self.shared;
+        let room = match shared.resolve_readable_room(search.room.take(), &Earlier::Conversation) {
+            // This node cannot read a private room that it only stores for others, or whose key it lacks.
+            Ok(room)
+                if shared.membership.privacy().is_keeper_of(&room)
+                    || shared.membership.privacy().is_keyless(&room) =>
+            {
+                return reply(&answer, Err(shared.membership.privacy().why_closed(&room)));
+            }
+            Ok(room) => room,
+            Err(refusal) => return reply(&answer, Err(refusal)),
+        };
+        search.room = Some(room.clone());
+        let before = search.next.unwrap_or(Bookmark::before(0)).before;
+        shared.log.query(&room, Query::Page { before, only_chat: true }, move |room, found, rooms| {
+            // The user would mistake the hits in memory for those of the whole history.
+            if found.is_disk_unreadable {
+                let why = "the history on disk cannot be read; 'warren status' says what to do";
+                return reply(&answer, Err(Refusal::File(why.into())));
+            }
+            search.next = scan_page(room, &mut search, &found, &rooms.shared);
+            reply(&answer, Ok(Answer::Search(search)));
+        });
+        self.route_answers();
+    }
 }
 
 /// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the

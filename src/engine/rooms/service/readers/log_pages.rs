@@ -14,7 +14,7 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{presentation::presented_batch, shared::Shared},
+            service::{Rooms, presentation::presented_batch, shared::Shared},
         },
     },
 };
@@ -23,16 +23,14 @@ use crate::{
 /// about as much.
 const PAGE_BYTES: usize = 64 * 1024;
 
-/// Answers the server with the page at the beginning of the `wanted` offsets.
-pub(crate) fn read_log_page(
-    room: &Room,
-    wanted: Range<u64>,
-    responder: Responder<LogPage>,
-    shared: &mut Shared,
-) {
-    shared.log.query(room, Query::FromOffset(wanted.start), move |room, found, rooms| {
-        responder.send(Ok(page_of(room, wanted, &found, &rooms.shared)))
-    });
+impl Rooms {
+    /// Answers the server with the page at the beginning of the `wanted` offsets.
+    pub(crate) fn log_page(&mut self, room: &Room, wanted: Range<u64>, responder: Responder<LogPage>) {
+        self.shared.log.query(room, Query::FromOffset(wanted.start), move |room, found, rooms| {
+            responder.send(Ok(page_of(room, wanted, &found, &rooms.shared)))
+        });
+        self.route_answers();
+    }
 }
 
 /// Builds a page from the entries that its query has found. The page covers at least one offset.

@@ -25,6 +25,7 @@ use crate::{
                 query::{Found, Query},
             },
             service::{
+                Rooms,
                 presentation::presented_batch,
                 privacy::decode_batch,
                 shared::Shared,
@@ -109,19 +110,30 @@ fn push_gap(room: &Room, count: u32, queue: &mut Queue) {
     queue.push_at(Arc::new(gap), None);
 }
 
-/// Answers the MQTT server with the next values and deletions of a walk, or without a walk with the subjects
-/// of all of them.
-pub(crate) fn list_retained(
-    room: Room,
-    walk: Option<Walk>,
-    responder: Responder<Retained>,
-    shared: &mut Shared,
-) {
-    let Some(walk) = walk else {
-        return responder.send(Ok(Retained::Subjects(shared.log.history().subjects(&room))));
-    };
-    shared.want_history(&room);
-    tasks::spawn(room, |task| async move { responder.send(next_values(&task, walk).await) }, shared);
+impl Rooms {
+    /// Answers the MQTT server with the next values and deletions of a walk, or without a walk with the
+    /// subjects of all of them.
+    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>, responder: Responder<Retained>) {
+        let shared = &mut self.shared;
+        match (shared.membership.resolve_room(Some(room)), walk) {
+            (Err(refusal), _) => responder.send(Err(refusal)),
+            (Ok(room), None) => responder.send(Ok(Retained::Subjects(shared.log.history().subjects(&room)))),
+            (Ok(room), Some(walk)) => {
+                shared.want_history(&room);
+                let run = |task| async move { responder.send(next_values(&task, walk).await) };
+                tasks::spawn(room, run, shared);
+                self.route_answers();
+            }
+        }
+    }
+
+    /// Answers the MQTT server with the payloads of some subjects, which are given as hashes. A subject
+    /// without a value has an empty payload.
+    pub(crate) fn payloads(&mut self, room: &Room, subjects: Vec<u64>, responder: Responder<Vec<Vec<u8>>>) {
+        let run = |task| async move { responder.send(read_payloads(&task, subjects).await) };
+        tasks::spawn(room.clone(), run, &mut self.shared);
+        self.route_answers();
+    }
 }
 
 /// Continues a walk up to the first values, and reads those from the disk if they are shed.
@@ -152,17 +164,7 @@ async fn next_values(task: &Task, mut walk: Walk) -> Result<Retained, Refusal> {
     }
 }
 
-/// Answers the MQTT server with the payloads of some subjects, which are given as hashes. A subject without a
-/// value has an empty payload.
-pub(crate) fn payloads(
-    room: Room,
-    subjects: Vec<u64>,
-    responder: Responder<Vec<Vec<u8>>>,
-    shared: &mut Shared,
-) {
-    tasks::spawn(room, |task| async move { responder.send(read_payloads(&task, subjects).await) }, shared);
-}
-
+/// Reads the payloads for [`Rooms::payloads`].
 async fn read_payloads(task: &Task, subjects: Vec<u64>) -> Result<Vec<Vec<u8>>, Refusal> {
     let wanted = subjects.clone();
     let select = move |room: &Room, history: &History| {

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use async_channel::Sender;
-
 use super::{LoggedRoom, OnFound, RoomLog, Step, store::Store};
 use crate::{
     base::{
@@ -18,7 +16,7 @@ use crate::{
         },
     },
     engine::{
-        api::{Answer, Refusal, reply},
+        api::{Answer, AnswerSender, Refusal, reply},
         limits::HISTORY_YOUNG,
         rooms::{
             envelope::Unverified,
@@ -54,7 +52,7 @@ impl RoomLog {
         room: &Room,
         client: u32,
         has_body: &dyn Fn(PayloadId) -> bool,
-        answer: Sender<Result<Answer, Refusal>>,
+        answer: AnswerSender,
     ) {
         match self.logged(room).and_then(|state| state.inputs.for_client(client)) {
             Some(input) if input.body.is_none_or(has_body) => {
@@ -72,7 +70,7 @@ impl RoomLog {
 
     /// Sends the result of [`Self::check_queued_messages_kept`]. `has_all_messages` is set if no message was
     /// dropped.
-    fn answer_input_check(&self, has_all_messages: bool, answer: &Sender<Result<Answer, Refusal>>) {
+    fn answer_input_check(&self, has_all_messages: bool, answer: &AnswerSender) {
         let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
         let why = format!(
             "the node has dropped the first of these messages, which no member has; raise its {bound}"
