@@ -97,7 +97,8 @@ use crate::{
         faults::FaultList,
         features,
         model::{Nick, Room, leaf::LeafRoom, space::BrokerStorage},
-        store::StateFile,
+        on_thread,
+        store::{StateFile, Written},
     },
     engine::limits::CONTROL_EVENT_BYTES,
 };
@@ -377,4 +378,33 @@ pub(crate) fn reply_when_stored(to: AnswerSender, answer: Answer, file: &StateFi
     file.when_written(Box::new(move |failure| {
         reply(&to, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
     }));
+}
+
+/// Wraps a client's channel, so that the answer waits until the `writes` have ended. With `reports_failure`, a
+/// failed write turns a success into a refusal.
+pub(crate) fn after_writes(
+    writes: Vec<Written>,
+    reports_failure: bool,
+    client: AnswerSender,
+) -> AnswerSender {
+    let undelayed = client.clone();
+    let (sender, receiver) = async_channel::bounded(1);
+    let wait = move || {
+        let mut result = receiver.recv_blocking().unwrap_or(Err(Refusal::Ended));
+        for written in writes {
+            match smol::future::block_on(written) {
+                _ if !reports_failure || result.is_err() => {}
+                Ok(Ok(())) => {}
+                Ok(Err(why)) => result = Err(Refusal::NotStored(why.to_string())),
+                Err(_) => result = Err(Refusal::Ended),
+            }
+        }
+        reply(&client, result);
+    };
+    match on_thread::detach(wait) {
+        Ok(()) => {}
+        Err(why) if reports_failure => reply(&undelayed, Err(Refusal::NotStored(why.to_string()))),
+        Err(_) => return undelayed,
+    }
+    sender
 }

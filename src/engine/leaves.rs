@@ -49,12 +49,8 @@ use self::{
     wire::Greeting,
 };
 use crate::{
-    base::{faults::FaultList, files, logs, store::Written, timeout::io_timeout},
-    engine::{
-        api::{AnswerSender, Handle, Refusal, reply},
-        rooms::Rooms,
-        settings::Kept,
-    },
+    base::{faults::FaultList, files, logs, timeout::io_timeout},
+    engine::{api::Handle, rooms::Rooms, settings::Kept},
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
@@ -243,24 +239,6 @@ impl Leaves {
             async { io_timeout(limits::IO_TIMEOUT, refuse).await.unwrap_or(GreetingResult::Nothing) },
             GreetingResult::Nothing,
         );
-    }
-
-    /// Wraps a client's channel, so that the answer waits until all `writes` have finished. A failed write
-    /// turns success into failure.
-    pub(crate) fn after_writes(&self, writes: Vec<Written>, client: AnswerSender) -> AnswerSender {
-        let (sender, result) = async_channel::bounded(1);
-        self.streams.spawn(async move {
-            let mut result = result.recv().await.unwrap_or(Err(Refusal::Ended));
-            for written in writes {
-                result = match (result, written.await) {
-                    (Ok(_), Ok(Err(e))) => Err(Refusal::NotStored(e.to_string())),
-                    (Ok(_), Err(_)) => Err(Refusal::Ended),
-                    (result, _) => result,
-                };
-            }
-            reply(&client, result);
-        });
-        sender
     }
 
     /// Starts the task of a link. See [`Pumps::run`] for `greetings`.

@@ -7,7 +7,7 @@
 use libp2p::PeerId;
 
 use super::{
-    paired_rooms::{PairedRooms, Reply, after_writes},
+    paired_rooms::{PairedRooms, Reply},
     remembered::Remembered,
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
         store::Written,
     },
     engine::{
-        api::{Answer, Refusal},
+        api::{Answer, Refusal, after_writes},
         meeting::Meeting,
         settings::Config,
     },
@@ -188,26 +188,12 @@ impl Choices {
     }
 
     /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
-    /// learns the rooms.
-    pub(super) fn after_writes(&self, answer: Reply, keys_written: Option<Written>) -> Reply {
-        let Some(paired) = self.paired_rooms.get() else { return answer };
-        // A failed write is reported as a fault, and the node is in the room anyway.
-        let reports_failure = false;
-        after_writes(
-            [Some(self.remembered.file().written()), keys_written, Some(paired.written())],
-            reports_failure,
-            answer,
-        )
-    }
-
-    /// Like [`Self::after_writes`], but a failed write turns a success into [`Refusal::NotStored`].
-    pub(super) fn once_stored(&self, answer: Reply, keys_written: Option<Written>) -> Reply {
-        let reports_failure = true;
-        after_writes(
-            [Some(self.remembered.file().written()), keys_written, self.paired_rooms_written()],
-            reports_failure,
-            answer,
-        )
+    /// learns the rooms. With `reports_failure`, a failed write turns a success into [`Refusal::NotStored`].
+    pub(super) fn after_writes(&self, keys: Option<Written>, reports_failure: bool, answer: Reply) -> Reply {
+        let mut writes = vec![self.remembered.file().written()];
+        writes.extend(keys);
+        writes.extend(self.paired_rooms_written());
+        after_writes(writes, reports_failure, answer)
     }
 
     /// Waits until both files are written.

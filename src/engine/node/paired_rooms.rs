@@ -17,12 +17,11 @@ use crate::{
         files,
         limits::REMEMBERED_FILE_BYTES,
         model::{Room, limits},
-        on_thread,
         store::{StateFile, Written},
         text_input,
     },
     engine::{
-        api::{Answer, Refusal, reply},
+        api::{Answer, Refusal},
         settings::Kept,
     },
 };
@@ -114,27 +113,6 @@ impl PairedRooms {
         }
         self.file.write(text.into_bytes());
     }
-}
-
-/// Wraps a client's channel, so that the answer waits until the `writes` have ended. With `reports_failure`, a
-/// failed write turns a success into [`Refusal::NotStored`].
-pub(super) fn after_writes(writes: [Option<Written>; 3], reports_failure: bool, client: Reply) -> Reply {
-    let undelayed = client.clone();
-    let (sender, receiver) = async_channel::bounded(1);
-    let wait = move || {
-        let mut stored = Ok(());
-        for written in writes.into_iter().flatten() {
-            if let Ok(Err(e)) = smol::future::block_on(written)
-                && reports_failure
-            {
-                stored = Err(Refusal::NotStored(e.to_string()));
-            }
-        }
-        let result: Result<Answer, Refusal> = receiver.recv_blocking().unwrap_or(Err(Refusal::Ended));
-        reply(&client, result.and_then(|answer| stored.map(|()| answer)));
-    };
-    // If the thread cannot be spawned, return the client's own channel, so the answer does not wait.
-    on_thread::detach(wait).map_or(undelayed, |()| sender)
 }
 
 /// Adds the rooms of a file to a list. Returns whether all of the file was understood.

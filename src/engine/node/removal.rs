@@ -15,10 +15,9 @@ use crate::{
     base::{
         features::{self, Optional},
         model::{PeerName, Room},
-        on_thread,
     },
     engine::api::{
-        Answer, HAS_REMOVAL, Refusal, reply,
+        Answer, HAS_REMOVAL, Refusal, after_writes, reply,
         roster::{Removal, RemoveOptions},
     },
 };
@@ -38,15 +37,9 @@ impl Node {
         let mut writes = vec![self.contacts.stored().file().written()];
         self.rooms.with(|rooms| writes.append(&mut rooms.removal_writes(&removal)));
         let answer = Answer::Removal(Optional::new(|| removal.clone()));
-        let channel = client.channel();
-        let wait = move || {
-            let stored = writes.into_iter().try_for_each(|written| match smol::future::block_on(written) {
-                Ok(result) => result.map_err(|why| Refusal::NotStored(why.to_string())),
-                Err(_) => Err(Refusal::Ended),
-            });
-            reply(&channel, stored.map(|()| answer));
-        };
-        on_thread::detach(wait).map_err(|why| Refusal::NotStored(why.to_string()))
+        let reports_failure = true;
+        reply(&after_writes(writes, reports_failure, client.channel()), Ok(answer));
+        Ok(())
     }
 
     /// Resolves a name to one device, or to the devices of one person, also to a removed one.

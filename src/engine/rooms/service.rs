@@ -132,13 +132,6 @@ pub(crate) enum StreamResult {
     Private(Box<Incoming>),
 }
 
-/// The file that has to be written before a command is answered.
-#[derive(Clone, Copy)]
-pub(crate) enum AwaitedFile {
-    PrivateRooms,
-    Muted,
-}
-
 impl Rooms {
     pub(crate) fn from_settings(
         settings: &Settings<'_>,

@@ -24,7 +24,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Refusal, reply,
+            Answer, Refusal, after_writes, reply,
             roster::{
                 IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
                 RosterCommand, if_private,
@@ -290,15 +290,17 @@ impl RoomServices {
     pub(super) fn after_hub_file(&mut self, mut others: Vec<Written>, client: Reply) -> Reply {
         let Some(leaves) = self.leaves.get_mut() else { return client };
         others.push(leaves.hub.save().written());
-        leaves.after_writes(others, client)
+        let reports_failure = true;
+        after_writes(others, reports_failure, client)
     }
 
     /// Wraps the channel of a client that has made this node a leaf, so that the answer waits until the hub is
     /// stored, and the permissions of a former hub are gone.
     pub(super) fn after_hub_is_stored(&self, client: Reply, node: &Parts<'_>) -> Reply {
         let Some(leaves) = self.leaves.get() else { return client };
-        leaves
-            .after_writes(vec![leaves.leaf.file().written(), node.contacts.stored().file().written()], client)
+        let writes = vec![leaves.leaf.file().written(), node.contacts.stored().file().written()];
+        let reports_failure = true;
+        after_writes(writes, reports_failure, client)
     }
 
     /// Answers a command that has changed the leaves, when all files that it has changed are on disk.

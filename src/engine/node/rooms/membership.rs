@@ -24,7 +24,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Event, Refusal, reply,
+            Answer, Event, Refusal, reply, reply_when_stored,
             roster::{IssuedInvitation, RosterChange, if_private},
         },
         node::{
@@ -34,7 +34,7 @@ use crate::{
             paired_rooms::Reply,
             parts::Parts,
         },
-        rooms::{AwaitedFile, Context, Rooms, private::invitation_id},
+        rooms::{Context, Rooms, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -245,7 +245,7 @@ impl RoomServices {
         match self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(&room, cx)) {
             Ok(()) => {
                 self.on_chosen(&room, node);
-                self.answer_when_stored(AwaitedFile::PrivateRooms, self.joined_answer(room), answer, node);
+                self.answer_when_stored(self.joined_answer(room), answer, node);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -286,7 +286,7 @@ impl RoomServices {
             Some(true) => self.after_hub_is_stored(client.channel(), node),
             Some(false) => client.channel(),
         };
-        self.answer_when_stored(AwaitedFile::PrivateRooms, self.joined_answer(room), channel, node);
+        self.answer_when_stored(self.joined_answer(room), channel, node);
         // The event that the room has opened waits for the key file too, so that the answer comes first.
         self.rooms.membership_mut().private_mut().open_when_stored();
         Ok(())
@@ -321,7 +321,7 @@ impl RoomServices {
             room_existed,
         };
         if is_private {
-            self.answer_when_stored(AwaitedFile::PrivateRooms, answer, client.channel(), node);
+            self.answer_when_stored(answer, client.channel(), node);
         } else {
             client.answer(answer);
         }
@@ -348,7 +348,7 @@ impl RoomServices {
             }
         }
         match self.revoke_invitations(room, keepers, node) {
-            Ok(answer) => self.answer_when_stored(AwaitedFile::PrivateRooms, answer, channel, node),
+            Ok(answer) => self.answer_when_stored(answer, channel, node),
             Err(refusal) => reply(&channel, Err(refusal)),
         }
         Ok(())
@@ -522,13 +522,15 @@ impl RoomServices {
     /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
     /// learns the rooms.
     pub(super) fn after_writes(&mut self, client: Reply, node: &mut Parts<'_>) -> Reply {
-        node.choices.after_writes(client, self.rooms.membership_mut().privacy_mut().keys_written())
+        // A failed write is reported as a fault, and the node is in the room anyway.
+        let reports_failure = false;
+        node.choices.after_writes(self.keys_written(), reports_failure, client)
     }
 
-    /// Sends an answer when `file` is written, and the files from which a restart learns the rooms.
-    fn answer_when_stored(&mut self, file: AwaitedFile, answer: Answer, client: Reply, node: &mut Parts<'_>) {
+    /// Sends an answer when the keys are written, and the files from which a restart learns the rooms.
+    fn answer_when_stored(&mut self, answer: Answer, client: Reply, node: &mut Parts<'_>) {
         let client = self.after_writes(client, node);
-        self.rooms.membership_mut().answer_when_stored(file, Ok(answer), client);
+        self.rooms.membership_mut().answer_when_stored(answer, client);
     }
 
     /// Mutes or unmutes a peer, and answers when that is stored.
@@ -551,7 +553,8 @@ impl RoomServices {
         }
         self.review_muted_leaves();
         let answer = Answer::Peer(peer, leaf_name.or_else(|| self.rooms.membership().names().nick_of(&peer)));
-        self.answer_when_stored(AwaitedFile::Muted, answer, client.channel(), node);
+        let channel = self.after_writes(client.channel(), node);
+        reply_when_stored(channel, answer, self.rooms.membership().moderation().file());
         Ok(())
     }
 
@@ -636,9 +639,9 @@ impl RoomServices {
         let result = self.in_rooms(node, |rooms, cx| {
             if deletes { rooms.delete_room(room, cx) } else { rooms.leave_room(room, cx) }
         });
-        let keys_written =
-            if is_private { self.rooms.membership_mut().privacy_mut().keys_written() } else { None };
-        let answer = node.choices.once_stored(answer, keys_written);
+        let keys_written = if is_private { self.keys_written() } else { None };
+        let reports_failure = true;
+        let answer = node.choices.after_writes(keys_written, reports_failure, answer);
         match result {
             Ok(()) if deletes => self.rooms.answer_when_committed(Answer::Forgotten(unshared), answer),
             result => reply(&answer, result.map(|()| Answer::Left(unshared))),

@@ -16,7 +16,6 @@ use crate::{
     engine::{
         api::{Answer, Command, Refusal},
         node::{client::Client, pairing::PairedInvitation, parts::Parts},
-        rooms::AwaitedFile,
     },
 };
 
@@ -46,11 +45,7 @@ impl RoomServices {
     }
 
     pub(crate) fn answer_when_keys_stored(&mut self, answer: Answer, client: &Client) {
-        self.rooms.membership_mut().answer_when_stored(
-            AwaitedFile::PrivateRooms,
-            Ok(answer),
-            client.channel(),
-        );
+        self.rooms.membership_mut().answer_when_stored(answer, client.channel());
     }
 
     /// Returns the pending write of the file of private rooms.

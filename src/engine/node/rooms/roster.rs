@@ -32,7 +32,7 @@ use crate::{
             parts::Parts,
             removal::no_leaf,
         },
-        rooms::{AwaitedFile, Rooms},
+        rooms::Rooms,
         settings::Grantee,
     },
 };
@@ -293,11 +293,11 @@ impl RoomServices {
     /// are stored.
     fn answer_with_roster(&mut self, mut answer: RosterAnswer, is_change: bool, client: Reply) {
         sort_by_name(&mut answer.roster.devices);
-        let result = Ok(Answer::Roster(if_private(answer)));
+        let answer = Answer::Roster(if_private(answer));
         if is_change {
-            self.rooms.membership_mut().answer_when_stored(AwaitedFile::PrivateRooms, result, client);
+            self.rooms.membership_mut().answer_when_stored(answer, client);
         } else {
-            reply(&client, result);
+            reply(&client, Ok(answer));
         }
     }
 }

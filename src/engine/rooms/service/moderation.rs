@@ -106,7 +106,7 @@ impl Moderation {
     }
 
     /// Returns the file of the muted peers.
-    pub(super) fn file(&self) -> &StateFile {
+    pub(crate) fn file(&self) -> &StateFile {
         &self.muted.file
     }
 

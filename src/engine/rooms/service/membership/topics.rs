@@ -1,6 +1,6 @@
 //! The methods of `Membership` that drive `PrivateRooms` and act on its events. The gossip topic of a private
 //! room changes with its key, so the subscription moves when a room opens, closes or gets a new key. Commands
-//! also wait here until their changes of keys or muted peers are stored.
+//! also wait here until their changes of keys are stored.
 //!
 //! A room opens when this node gets access to it, and closes when the node loses that access.
 
@@ -9,20 +9,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{MemberEvent, Membership};
 use crate::{
-    base::{features, logs, model::Room, store::StateFile},
+    base::{features, logs, model::Room},
     engine::{
         api::{
-            Answer, Departure, Event, EventBus, Refusal,
+            Answer, AnswerSender, Departure, Event, EventBus, Refusal, reply,
             roster::{OwnersChanged, RosterChange, if_private},
         },
         rooms::{
             private::{Access, OwnershipChange, PrivateEvent, PrivateRooms},
-            service::{AwaitedFile, Context, clocks::Clocks},
+            service::{Context, clocks::Clocks},
         },
     },
     net::gossip::{Router, link::Abridgers},
@@ -156,26 +155,13 @@ impl Membership {
         }
     }
 
-    /// Sends `result` to `requester` once `awaited_file` is written, so that success means that the change is
-    /// stored.
-    pub(crate) fn answer_when_stored(
-        &mut self,
-        awaited_file: AwaitedFile,
-        result: Result<Answer, Refusal>,
-        requester: Sender<Result<Answer, Refusal>>,
-    ) {
+    /// Answers once the file of private rooms is written, so that success means that the change is stored.
+    pub(crate) fn answer_when_stored(&mut self, answer: Answer, client: AnswerSender) {
         self.privacy.save_names();
-        let no_file = StateFile::default();
-        let file = match awaited_file {
-            AwaitedFile::PrivateRooms => self.privacy.private_rooms.store().unwrap_or(&no_file),
-            AwaitedFile::Muted => self.moderation.file(),
-        };
-        file.when_written(Box::new(move |failure| {
-            // The client may be gone.
-            let _ = requester.try_send(match failure {
-                Some(why) => answer_after_failed_write(result, why),
-                None => result,
-            });
+        let Some(file) = self.privacy.private_rooms.store() else { return reply(&client, Ok(answer)) };
+        file.when_written(Box::new(move |failure| match failure {
+            Some(why) => reply(&client, answer_after_failed_write(answer, why)),
+            None => reply(&client, Ok(answer)),
         }));
     }
 }
@@ -204,13 +190,13 @@ fn report_ownership_changes(private_rooms: &mut PrivateRooms, event_bus: &EventB
 
 /// Returns the answer to a command whose change is not on the disk. A new recovery code is returned anyway,
 /// with the reason for the failure.
-fn answer_after_failed_write(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
-    if let Ok(Answer::Roster(answer)) = &mut result
+fn answer_after_failed_write(mut result: Answer, why: &str) -> Result<Answer, Refusal> {
+    if let Answer::Roster(answer) = &mut result
         && let Some(answer) = answer.get_mut().and_then(Arc::get_mut)
         && let RosterChange::Code { failure, .. } = &mut answer.change
     {
         *failure = Some(why.into());
-        return result;
+        return Ok(result);
     }
     Err(Refusal::NotStored(why.into()))
 }
