@@ -4,11 +4,11 @@
     docs/examples.py --warren PATH [PAGE...]      all Markdown files, if no page is given
 
       ada's PC ─┬─ NAT ─┬─ the Internet ─ the server, relay.example.net
-        the Pi ─┤       └─ NAT ─ bob's PC
-    the new PC ─┘
+        the Pi ─┤       └─ NAT, the second router ─┬─ bob's PC
+    the new PC ─┘                                  └─ the TV, or the phone
 
 ada's home is home.example.net, and its router forwards port 4001 to the Pi. The server's firewall admits only that
-port, too. Before a node is stopped, and at the end of a page, its connections to all peers must become direct.
+port and WireGuard's. Before a node is stopped, and at the end of a page, its connections must all become direct.
 Each page gets a new lab, from which nothing leads out, and its `sh` blocks run in order, line by line. The server
 runs `warren relay` unless the page has commands for the server. The Pi runs sshd. In a page:
 
@@ -21,14 +21,16 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
 ends, and must still run when the page ends, unless `quit` or `down` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
-invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a
+invitation that a command printed, and $CODE the code of the latest `warren pair`. $STICK and $IMAGE are a
 folder that all machines share. `hostname` prints `cellar`.
 
 `cargo run --release --` starts the program of --warren instead of building one. The lab hides the host's systemd and
 procd, so `warren up` finds no service manager. The lab stands in for the service: after `up`, it runs the command line
-of the user unit. `up` sees the host name `laptop` on ada's PC, `pi` on the Pi, and `pc` elsewhere.
+of the user unit, and restarts that if `up` says so. `up` sees the host name `laptop` on ada's PC, `pi` on the Pi,
+and `pc` elsewhere.
 
-Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
+Needs root, ip, nft, curl, OpenSSH, wireguard-go, wg and mosquitto's tools. Without namespaces it prints
+"skipped: ...". Exit code 0 or 1.
 """
 
 import argparse
@@ -54,19 +56,20 @@ MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": 
 # The guides call the same machines by their roles.
 MACHINES |= {"the laptop": "ada", "the router": "pi", "the new PC": "new"}
 MACHINES |= {"the sensor": "pi", "the collector": "server"}
+MACHINES |= {"the second router": "gateway", "the TV": "tv", "the phone": "tv"}
 HOST_NAMES = {"ada": "laptop", "pi": "pi"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
-PAIRING = re.compile(r"warren pair .*--allow\b")
+PAIRING = re.compile(r"warren pair(?!.*\$CODE)")
 CODE = re.compile(r"(?<=warren pair )\w{4}(-\w{4}){3}\b")
-CLIENT_THAT_STAYS = re.compile(r"warren (sub(?!.* -n )|serve|forward)\b|mosquitto_sub\b")
+CLIENT_THAT_STAYS = re.compile(r"warren (sub(?!.* -n )|serve|forward(?! --save| --undo|$))\b|mosquitto_sub\b")
 
 # When the first process in these namespaces ends, the kernel ends all others and removes the network.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 FIREWALL = f"""
 table ip server {{ chain incoming {{ type filter hook input priority 0
-    iifname "wan" meta l4proto {{ tcp, udp }} th dport != {machines.PORT} ct state new drop
+    iifname "wan" meta l4proto {{ tcp, udp }} th dport != {{ {machines.PORT}, 51820 }} ct state new drop
 }}
 }}
 """
@@ -169,7 +172,7 @@ class Lab(machines.Lab):
         super().__init__(folder, warren)
         home, away = (behind_nat(Host(self.internet), network=f"192.168.{number}") for number in (2, 3))
         spaces = {"ada": home.host(), "pi": home.host(), "bob": away.host(), "server": Host(self.internet)}
-        spaces["new"] = home.host()
+        spaces |= {"new": home.host(), "tv": away.host(), "gateway": away.switch}
         forward_ports(home, spaces["pi"], machines.PORT)
         spaces["server"].nft(FIREWALL)
         self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
@@ -179,7 +182,9 @@ class Lab(machines.Lab):
         self.variables["STICK"] = self.variables["IMAGE"] = str(folder / "stick")
         # This also hides the host's systemd from `warren up` and `warren down`.
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-        ssh = shlex.join(sshd(self.machines["pi"]))
+        login = self.machines["pi"].environment | {"PATH": self.variables["PATH"]}
+        setting = " ".join(f"{name}={login[name]}" for name in ("HOME", "XDG_RUNTIME_DIR", "PATH"))
+        ssh = shlex.join(sshd(self.machines["pi"], "127.0.0.1", f"-oSetEnv={setting}"))
         given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
         given["ADAS_HOME"] = home.switch.address
         subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | given, check=True)
@@ -221,7 +226,9 @@ class Lab(machines.Lab):
 
     def up(self, command: Command) -> None:
         named = f"/bin/hostname {HOST_NAMES.get(command.machine, 'pc')} && {command.text}"
-        self.finish(replace(command, text=f"unshare --uts bash -uc {shlex.quote(named)}"))
+        output = self.finish(replace(command, text=f"unshare --uts bash -uc {shlex.quote(named)}"))
+        if "needs a restart" in output:
+            self.stop_node(replace(command, text="warren down", prints=""))
         if not self.has_node(command.machine):
             self.run(replace(command, text=f"{user_service()} </dev/null 2>&1 | cat", prints=""))
 
@@ -258,7 +265,7 @@ class Lab(machines.Lab):
         if code := CODE.search(terminal.shown):
             self.variables["CODE"] = code[0]
 
-    def finish(self, command: Command) -> None:
+    def finish(self, command: Command) -> str:
         output = ""
 
         def succeeds() -> bool:
@@ -272,6 +279,7 @@ class Lab(machines.Lab):
             raise command.failed(f"did not succeed with '{command.prints}'" if command.prints else "failed", output)
         if invitation := re.search(r"^warren:\S+$", output, re.MULTILINE):
             self.variables["INVITATION"] = invitation[0]
+        return output
 
 
 def run_page(page: Path, warren: Path) -> None:

@@ -91,7 +91,7 @@ class Both(Case):
         laptop = self.enterContext(Laptop(ROUTER))
         laptop.pair("--allow 22")
         laptop.start_dropbear()
-        self.assertIn("service warren down", laptop.ssh("warren down"))
+        self.assertIn("nothing was changed", laptop.ssh("warren down", typed="n\n"))
         self.assertIn("Switch off?", laptop.ssh(f"{SERVICE} down", typed="n\n"))
         self.assertEqual(ROUTER.pid(), self.node)
         laptop.ssh(f"{SERVICE} down", typed="y\n")

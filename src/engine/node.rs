@@ -16,6 +16,7 @@ mod commands;
 mod connectivity;
 mod contact_hooks;
 mod contacts;
+mod device_list;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;
@@ -64,6 +65,7 @@ use self::{
     connectivity::Connectivity,
     contact_hooks::{ContactHooks, NoRooms},
     contacts::Contacts,
+    device_list::PermissionQueries,
     dht::Dht,
     exposure::Exposure,
     listening::Listening,
@@ -125,6 +127,7 @@ pub(crate) struct Node {
     rooms: OptionalRooms,
     /// The round trips that clients have asked to measure.
     pings: Optional<Pings, { features::CONTROL.is_built as usize }>,
+    permission_queries: Optional<PermissionQueries, { features::PAIRING.is_built as usize }>,
     /// Counts the bytes received and sent.
     traffic: transport::traffic::Traffic,
     /// The peers that the user has paired with, and the stored permissions.
@@ -254,6 +257,7 @@ impl Node {
             paths,
             rooms,
             pings: Optional::new(|| Pings::new(&streams)),
+            permission_queries: Optional::new(|| PermissionQueries::new(&streams)),
             traffic,
             contacts: Contacts::open(config.kept.as_ref(), faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
@@ -390,7 +394,10 @@ impl Node {
             LoopEvent::Dht(event) => self.on_dht(event),
             LoopEvent::Snapshot(request) => rooms::snapshot::answer(self, request),
             LoopEvent::Ping(ping) if features::CONTROL.is_built => self.on_ping_ended(&ping, Instant::now()),
-            LoopEvent::Ping(_) | LoopEvent::Timer => {}
+            LoopEvent::PermissionQuery(event) if features::PAIRING.is_built => {
+                self.on_permission_query(event)
+            }
+            LoopEvent::Ping(_) | LoopEvent::PermissionQuery(_) | LoopEvent::Timer => {}
         }
     }
 

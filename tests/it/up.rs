@@ -9,11 +9,11 @@ use crate::net::{
 
 /// Runs a command on a host called `attic`, whose `/run` shows no systemd.
 fn on_host(dir: &Dir, words: &[&str]) -> Ended {
-    in_namespaces(dir, "--mount", words)
+    finish_command(dir, without_systemd(dir, "--mount", words))
 }
 
-/// Like [`on_host`], with a further option of `unshare`.
-fn in_namespaces(dir: &Dir, option: &str, words: &[&str]) -> Ended {
+/// Returns the command of [`on_host`], with a further option of `unshare`.
+pub(crate) fn without_systemd(dir: &Dir, option: &str, words: &[&str]) -> Command {
     let (inner, mut command) = (warren(dir), Command::new("unshare"));
     command.args([
         option,
@@ -27,7 +27,7 @@ fn in_namespaces(dir: &Dir, option: &str, words: &[&str]) -> Ended {
         .arg(inner.get_program())
         .args(words)
         .envs(inner.get_envs().map(|(name, value)| (name, value.unwrap_or_default())));
-    finish_command(dir, command)
+    command
 }
 
 fn own_lines() -> String {
@@ -92,7 +92,10 @@ fn up_makes_a_familys_relay_from_its_public_name() {
     let dir = Dir::new();
     let file = dir.configure("no-ipv6\n");
     for said in ["added to", "stays as it is"] {
-        let up = in_namespaces(&dir, "--net", &["up", "--relay-members", "home.example.net:4002"]);
+        let up = finish_command(
+            &dir,
+            without_systemd(&dir, "--net", &["up", "--relay-members", "home.example.net:4002"]),
+        );
         assert_eq!((up.code, &*up.stderr), (Some(0), ""));
         assert!(
             up.stdout.contains(said) && up.stdout.contains("--bootstrap home.example.net:4002"),

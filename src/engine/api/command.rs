@@ -14,7 +14,7 @@ pub(crate) use self::mode::SendMode;
 use super::{
     Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     contacts::{ContactCommand, Holder},
-    devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf},
+    devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf, PeerAccess},
     filter::SubjectFilter,
     mail::{Direct, MailCommand},
     mainline::MainlineStatus,
@@ -161,8 +161,9 @@ pub(crate) enum Command {
     Peers,
     /// List the joined rooms and their members.
     Rooms,
-    /// List the members and leaves of one room, or of all, with their state.
-    Devices(Option<Room>),
+    /// List the members and leaves of one room, or those of all rooms and the contacts. With `asks_peers`, they
+    /// are asked what this node may use there.
+    Devices { room: Option<Room>, asks_peers: bool },
     /// Set whether this test board refuses new jobs and holds.
     Drain(bool),
     /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
@@ -199,6 +200,8 @@ pub(crate) enum Command {
     MainlineChoice,
     /// Read the configuration file again.
     Reload,
+    /// Do nothing. In a [`Session`], this is refused if stopping the node would end that session.
+    CheckStop,
     /// Stop the node.
     Quit,
 }
@@ -239,6 +242,7 @@ impl Command {
                 ContactCommand::Disallow(..) | ContactCommand::Remove(_) | ContactCommand::Rename(..)
             ),
             Command::Accept(_) => self.changes_permissions(),
+            Command::CheckStop => true,
             Command::Roster(_, command) => command.get().is_some_and(|command| {
                 matches!(
                     **command,
@@ -296,7 +300,7 @@ impl Command {
                 | Command::Nick(_)
                 | Command::Peers
                 | Command::Rooms
-                | Command::Devices(_)
+                | Command::Devices { .. }
                 | Command::Drain(_)
                 | Command::History { .. }
                 | Command::Follow { .. }
@@ -355,7 +359,7 @@ pub(crate) enum Answer {
     /// To `Command::Rooms`, with this node's role in each private room, and each room's links to a hub or leaves.
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<DeviceRole>>, links: Vec<RoomLinks> },
     /// To `Command::Devices`.
-    Devices(Vec<DeviceStatus>),
+    Devices(Vec<DeviceStatus>, Vec<PeerAccess>),
     /// To `Command::History`, the oldest first.
     History(Room, Vec<Message>),
     /// To `ClientTask::Search` and `InternalRequest::Scan`.

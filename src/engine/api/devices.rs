@@ -1,4 +1,4 @@
-//! The state of each member and leaf, as `warren devices` and a hub's `status` show it.
+//! The state of each member, leaf and contact, as `warren devices` and a hub's `status` show it.
 
 use libp2p::PeerId;
 
@@ -39,6 +39,33 @@ pub(crate) struct DeviceStatus {
     pub(crate) announced: Announced,
     /// The name of the peer whose job the device is running, or that holds it.
     pub(crate) caller_name: Option<Nick>,
+}
+
+/// What a peer may use at this node, and this node at that peer.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerAccess {
+    pub(crate) peer: PeerId,
+    /// The peer's name as a contact.
+    pub(crate) contact: Option<Nick>,
+    /// Whether all connections to the peer are relayed. `None` if there is no connection.
+    pub(crate) is_relayed: Option<bool>,
+    pub(crate) version: Option<String>,
+    pub(crate) here: Vec<Granted>,
+    /// The peer's permissions here that have expired.
+    pub(crate) expired: Vec<String>,
+    /// `None` if the peer was not asked, or has not answered.
+    pub(crate) there: Option<Vec<Granted>>,
+}
+
+/// A permission that applies at present. Nodes send it to each other in this form.
+#[derive(Clone, prost::Message)]
+pub(crate) struct Granted {
+    /// The permission, as `warren allow` accepts it.
+    #[prost(string, tag = "1")]
+    pub(crate) permission: String,
+    /// `None` if the permission does not expire.
+    #[prost(uint64, optional, tag = "2")]
+    pub(crate) seconds_left: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -21,7 +21,7 @@ use crate::{
     base::{
         accounts::Account,
         features,
-        model::{Nick, PeerName, Room},
+        model::{Nick, PeerName},
     },
     engine::{
         api::{
@@ -128,7 +128,7 @@ impl Node {
                 client.answer(self.add_listener(client.number, own, live, is_own_receiver))
             }
             Command::Peers => client.answer(self.peers_answer()),
-            Command::Devices(room) => client.answer(self.list_devices(room)?),
+            Command::Devices { room, asks_peers } => self.list_devices(room, asks_peers, client.channel())?,
             Command::WhoAmI => client.answer(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => client.answer(self.stats_answer()),
             Command::Status => client.answer(self.status_answer()),
@@ -138,6 +138,7 @@ impl Node {
                 self.carry_out(*command, client)?
             }
             Command::Reload => self.reloads.begin(client.channel()),
+            Command::CheckStop => client.answer(Answer::Done),
             Command::Quit => self.quit(client),
             Command::Qr(rows) if features::QR.is_built => client.answer(Answer::Qr(rows)),
             // `Handle` and the frontends deal with these themselves, so they should not get here.
@@ -339,16 +340,6 @@ impl Node {
             Vec::new()
         };
         Answer::Peers { peers, traffic }
-    }
-
-    /// Lists the devices of one room, or of all rooms.
-    fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
-        self.review_faults(Instant::now());
-        match self.split() {
-            (Some(rooms), node) => rooms.list_devices(room, &node).map(Answer::Devices),
-            (None, _) if room.is_some() => Err(NO_ROOMS),
-            (None, _) => Ok(Answer::Devices(Vec::new())),
-        }
     }
 
     /// Returns the total traffic. Only the web page needs it, so it is zero in a build without the page.

@@ -495,6 +495,13 @@ impl Contacts {
         self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
     }
 
+    /// Describes the peers and rooms whose permissions apply at present.
+    pub(super) fn grantees(&self, cx: &Context<'_>) -> Vec<Holder> {
+        let mut holders = self.holders(Listing::Grantees, cx);
+        holders.retain(|holder| Some(&holder.grantee) != self.absent_hub.map(Grantee::Peer).as_ref());
+        holders
+    }
+
     /// Describes all contacts, or all grantees.
     fn holders(&self, listing: Listing, cx: &Context<'_>) -> Vec<Holder> {
         let list = self.paired.list();

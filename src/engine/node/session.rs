@@ -58,6 +58,8 @@ impl Node {
     /// Predicts what a command takes away from a peer. A command that will be refused takes nothing.
     fn loss(&mut self, command: &Command, peer: PeerId) -> Option<Loss> {
         match command {
+            // A job's caller may be connected to another node of this machine.
+            Command::CheckStop => self.connections.table.has(&peer).then_some(Loss::Everything),
             Command::Contact(command) if features::PAIRING.is_built => self.loss_as_contact(command, peer),
             Command::Remove { room: None, peer: name, .. } if HAS_REMOVAL => {
                 self.devices_to_remove(name).ok()?.contains(&peer).then_some(Loss::Everything)

@@ -13,6 +13,7 @@ use smol::future;
 use super::{
     Node,
     behaviour::BehaviourEvent,
+    device_list::{self, PermissionQueries},
     pings::{Ping, Pings},
     reload, rooms,
     throttling::{self, Throttling},
@@ -53,6 +54,8 @@ pub(super) enum LoopEvent {
     Rooms(rooms::OptionalEvent),
     /// A client's ping was answered, or has timed out.
     Ping(Box<Ping>),
+    /// A peer asks for its permissions, or peers have answered this node.
+    PermissionQuery(device_list::Event),
     /// A peer asks this relay for the IP addresses at the other ends of its circuits.
     Attestation(Caller, Stream),
     /// A request to this relay's rendezvous point, or for an AutoNAT dial-back.
@@ -158,7 +161,11 @@ impl Node {
             (Account::Discovery, pin!(self.meeting.next().map(LoopEvent::Meeting))),
             (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| LoopEvent::Timer))),
             (Account::Rooms, pin!(of_rooms(leaves))),
-            // These three come late, because strangers can keep them busy.
+            // These four come late, because strangers can keep them busy.
+            (
+                Account::Node,
+                pin!(self.permission_queries.next(PermissionQueries::next).map(LoopEvent::PermissionQuery)),
+            ),
             (Account::Node, pin!(self.throttling.next(Throttling::next).map(LoopEvent::Throttling))),
             (Account::Discovery, pin!(service.map(LoopEvent::Service))),
             (Account::Discovery, pin!(self.dht.next().map(LoopEvent::Dht))),

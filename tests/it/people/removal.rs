@@ -288,6 +288,108 @@ fn every_command_asks_before_it_takes_the_last_permission_of_its_own_session() {
 }
 
 #[test]
+fn the_node_is_not_stopped_unasked_from_a_login_that_it_carries() {
+    let (server, port) = login_server();
+    let mut pi = Node::called("pi", &[]);
+    let laptop = admit(&mut pi, "laptop", "--private");
+    pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
+    let login = Login::new(&laptop, &pi, &server);
+    login.asks(&["quit", "ctl quit", "quit --json"]);
+    let mut asking = warren(&pi.dir);
+    asking.arg("quit").env("SSH_CONNECTION", &login.connection);
+    let mut screen = Pty::start(asking);
+    screen.shows("[y/N]");
+    screen.press("n\n");
+    screen.shows("nothing was changed");
+
+    // The laptop's node carries no login to its own machine.
+    let mut elsewhere = warren(&laptop.dir);
+    elsewhere.arg("quit").env("SSH_CONNECTION", &login.connection);
+    login.does(&["quit --yes"]);
+    assert_eq!(finish_command(&laptop.dir, elsewhere).code, Some(0));
+    drop(login);
+    assert_eq!(pi.program.ends_within(PATIENCE), Some(0));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn down_needs_yes_in_a_login_that_the_node_carries() {
+    let (server, port) = login_server();
+    let mut pi = Node::called("pi", &[]);
+    let laptop = admit(&mut pi, "laptop", "--private");
+    pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
+    let login = Login::new(&laptop, &pi, &server);
+    for (words, code) in [(&["down"][..], 1), (&["down", "--yes"], 0)] {
+        let mut command = crate::up::without_systemd(&pi.dir, "--mount", words);
+        command.env("SSH_CONNECTION", &login.connection);
+        let ended = finish_command(&pi.dir, command);
+        assert!(ended.code == Some(code) && ended.stderr.contains("--yes") == (code == 1), "{ended:?}");
+    }
+    drop(login);
+    assert_eq!(pi.program.ends_within(PATIENCE), Some(0));
+}
+
+/// Returns the lines of `warren devices` without their peer IDs, versions and alignment.
+fn devices(node: &Node) -> Vec<String> {
+    let is_shown = |word: &&str| !word.starts_with('…') && *word != env!("CARGO_PKG_VERSION");
+    let shorten = |line: &str| line.split_whitespace().filter(is_shown).collect::<Vec<_>>().join(" ");
+    output(node, "devices").lines().map(shorten).collect()
+}
+
+#[test]
+fn devices_lists_the_permissions_of_contacts_in_both_directions() {
+    let [mut router, mut laptop] =
+        ["router", "laptop"].map(|nick| Node::called(nick, &["--no-public-rooms"]));
+    assert_eq!(devices(&router), ["no devices yet; 'warren pair' adds one"]);
+    pair(&mut router, &mut laptop, "thinkpad");
+    output(&router, "allow thinkpad 22");
+    output(&router, "allow --for 1510min thinkpad 192.0.2.0/24");
+    let granted = "22, 192.0.2.0/24 (expires in 1 d 1 h)";
+    assert_eq!(
+        devices(&router),
+        [format!(
+            "thinkpad contact online direct - may use here: {granted}; this node may use there: nothing"
+        )]
+    );
+    assert_eq!(
+        devices(&laptop),
+        [format!("router contact online direct - may use here: nothing; this node may use there: {granted}")]
+    );
+    // Each entry of `devices` has a room, and a program that does not ask causes no traffic.
+    let answer = laptop.done("devices", &[]);
+    assert!(answer.list("devices").is_empty() && !answer.list("access")[0].has("there"), "{answer:?}");
+
+    output(&router, "allow --for 1s thinkpad 80");
+    until("its end", || devices(&router)[0].contains("1 d 1 h); expired: 80;").then_some(()));
+
+    stop(router);
+    until("the router is gone", || laptop.done("peers", &[]).list("peers").is_empty().then_some(()));
+    assert_eq!(
+        devices(&laptop),
+        ["router contact offline - - - may use here: nothing; this node may use there: unknown"]
+    );
+}
+
+#[test]
+fn devices_lists_a_member_that_is_also_a_contact_once() {
+    let mut pi = Node::called("pi", &[]);
+    let mut laptop = admit(&mut pi, "laptop", "--private --as ada");
+    let desk = admit(&mut pi, "desk", "--as bob");
+    pair(&mut pi, &mut laptop, "thinkpad");
+    pi.done("allow", &[("peer", "room family"), ("rights", "22")]);
+    output(&pi, "allow --for 1d thinkpad 22");
+    output(&pi, "leave lobby");
+    let lines = devices(&pi);
+    assert_eq!(lines.len(), 3, "{lines:#?}");
+    assert!(lines[1].starts_with("thinkpad member online"), "{lines:#?}");
+    assert!(lines[1].ends_with("may use here: 22; this node may use there: nothing"), "{lines:#?}");
+    assert!(lines[2].starts_with("bob/desk member") && lines[2].ends_with("may use here: 22"), "{lines:#?}");
+    let lines = devices(&desk);
+    assert!(lines.iter().any(|line| line.ends_with("this node may use there: 22")), "{lines:#?}");
+    assert_eq!(pi.done("devices", &[FAMILY]).list("devices")[1].text("name"), "ada/laptop");
+}
+
+#[test]
 fn a_leaf_and_its_hub_ask_before_they_end_a_login_from_each_other() {
     let (server, port) = login_server();
     let [hub, other_hub] = ["office", "other"].map(|nick| Node::called(nick, &["--remember"]));

@@ -270,7 +270,8 @@ pub(super) static TABLE: &[Row] = &[
     inviting::REVOKE_IN_CHAT.needs(ROOMS),
     inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
-    super::devices::DEVICES.only_with(PRIVATE),
+    super::devices::DEVICES.only_with(const { if PAIRING.is_built { PAIRING } else { PRIVATE } }),
+    super::devices::DEVICES_IN_CHAT.only_with(PRIVATE),
     super::devices::DRAIN.only_with(features::EXEC),
     roster::RENAME.only_with(PRIVATE),
     leaves::APPROVE.only_with(LEAVES),
@@ -444,7 +445,9 @@ pub(super) static TABLE: &[Row] = &[
         .chat("help h ?", "show this list")
         .chat_answer_template("commands:\n  {@lines}")
         .needs(ROOMS),
+    command("check_stop", |_| Ok(Command::CheckStop)).only_with(features::CONTROL),
     command("quit", |_| Ok(Command::Quit))
+        .takes(&[YES])
         .shell(Group::Node, "quit", "Stop the node.")
         .answer_template("the node ends")
         .chat("quit q exit", "end the chat, as Ctrl-D does")

@@ -74,6 +74,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         "send" if features::ROOMS.is_built => return send::run(&job),
         "listen" if features::ROOMS.is_built => return listen(&job),
         "ping" => return ping::run(&job),
+        "quit" if job.node.is_local() && !job.has("yes") => {
+            session::confirm_stop(&|| job.node.connect(), job.is_json)?;
+        }
         "search" if features::HISTORY.is_built => return export::search(&job),
         "export" if features::HISTORY.is_built => return export::export(&job),
         "msg" if features::MAIL.is_built => return mail::send(&job),
@@ -233,7 +236,10 @@ fn prepare(
     }
     match command {
         Command::Join(room) if features::ROOMS.is_built => client.enable_room_warnings(room),
-        Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
+        Command::Devices { .. } => {
+            client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES);
+            command_json = command_json.flag("ask", true);
+        }
         Command::History { .. } if features::HAS_LARGE => {
             command_json = command_json.flag("attachments", true)
         }

@@ -46,12 +46,15 @@ pub(super) fn ask_guarded(
 
 /// Fails if this session goes through the node that is about to be stopped, unless the user agrees at the terminal.
 /// Returns whether the user has agreed.
-pub(super) fn confirm_stop(mut client: ControlClient, is_json: bool) -> Result<bool, CtlError> {
+pub(super) fn confirm_stop(
+    connect: &dyn Fn() -> Result<ControlClient, CtlError>,
+    is_json: bool,
+) -> Result<bool, CtlError> {
     if ssh_connection().is_none() && env::var_os("WARREN_PEER").is_none() {
         return Ok(false);
     }
-    let answer = client.ask(&with_session(Object::command("check_stop")));
-    // Any other failure is ignored, since a node that hangs has to be stopped too.
+    let answer = connect().and_then(|mut client| client.ask(&with_session(Object::command("check_stop"))));
+    // Any other failure is ignored, since a service whose node hangs has to be stopped too.
     if !would_end_session(&answer) {
         return Ok(false);
     }

@@ -179,8 +179,8 @@ pub(crate) fn down(Down { yes, state_dir, json }: Down, spawn: Spawn) -> Result<
     }
     let mut is_confirmed = yes;
     for socket in setup.sockets_of_node()? {
-        if !is_confirmed && let Ok(client) = ControlClient::connect(socket) {
-            is_confirmed = session::confirm_stop(client, json)?;
+        if !is_confirmed {
+            is_confirmed = session::confirm_stop(&|| ControlClient::connect(socket.clone()), json)?;
         }
     }
     match service.kind() {

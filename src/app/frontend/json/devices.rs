@@ -1,4 +1,4 @@
-//! Encodes the state of a room's members and leaves as JSON.
+//! Encodes the state of members, leaves and contacts as JSON.
 
 use super::{Object, path, string};
 use crate::{
@@ -8,13 +8,39 @@ use crate::{
     },
     engine::api::{
         boards::Announced,
-        devices::{DeviceFault, DeviceStatus, LeafAlerts, NoLeaf},
+        devices::{DeviceFault, DeviceStatus, Granted, LeafAlerts, NoLeaf, PeerAccess},
     },
 };
 
-/// Adds the list of devices to `ok`, the answer to `devices`.
-pub(super) fn list(ok: Object, devices: &[DeviceStatus]) -> Object {
-    ok.array("devices", devices.iter().map(device))
+/// Adds the lists of devices to `ok`, the answer to `devices`. Only `access` has the contacts that are in no room,
+/// since each entry of `devices` names a room.
+pub(super) fn list(ok: Object, devices: &[DeviceStatus], access: &[PeerAccess]) -> Object {
+    let devices = if features::ROOMS.is_built { devices } else { &[] };
+    let ok = ok.array("devices", devices.iter().map(device));
+    if access.is_empty() { ok } else { ok.array("access", access.iter().map(peer_access)) }
+}
+
+fn peer_access(access: &PeerAccess) -> String {
+    let mut object = Object::new()
+        .show("peerId", &access.peer)
+        .maybe("name", access.contact.as_ref())
+        .flag("online", access.is_relayed.is_some())
+        .maybe("path", access.is_relayed.map(path).as_ref())
+        .maybe("version", access.version.as_ref());
+    for (field, list) in [("here", Some(&access.here)), ("there", access.there.as_ref())] {
+        if let Some(list) = list {
+            object = object.array(field, list.iter().map(granted));
+        }
+    }
+    if !access.expired.is_empty() {
+        object = object.array("expired", access.expired.iter().map(|permission| string(permission)));
+    }
+    object.line()
+}
+
+fn granted(Granted { permission, seconds_left }: &Granted) -> String {
+    let seconds_left = seconds_left.map(|seconds| seconds as f64);
+    Object::new().text("right", permission).maybe_number("secondsLeft", seconds_left).line()
 }
 
 fn device(device: &DeviceStatus) -> String {
