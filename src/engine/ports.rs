@@ -80,6 +80,8 @@ pub(crate) struct Listener {
     new_flow: Option<Flow>,
     /// No client is accepted until this timer fires.
     pause: Option<Delay>,
+    /// The number of new clients since the existing ones were last polled.
+    arrivals: usize,
 }
 
 struct Client {
@@ -180,7 +182,16 @@ impl Listener {
             let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
             let service = service.clone();
             let clients = Vec::new();
-            listeners.push(Listener { peer, service, socket, udp, clients, new_flow: None, pause: None });
+            listeners.push(Listener {
+                peer,
+                service,
+                socket,
+                udp,
+                clients,
+                new_flow: None,
+                pause: None,
+                arrivals: 0,
+            });
         }
         Ok(listeners)
     }
@@ -213,10 +224,17 @@ impl Listener {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
+        // A flood of new senders must not keep the answers from the existing ones.
+        if self.arrivals >= limits::TUNNEL_CALLS
+            && let Poll::Ready(refusal) = self.poll_clients(cx)
+        {
+            return Poll::Ready(Err(refusal));
+        }
         // In a burst, drain the kernel's queue before polling the existing clients.
         for turn in 1..=limits::TUNNEL_CALLS {
             match self.poll_accept(cx) {
                 Poll::Ready(Ok(Some(socket))) => {
+                    self.arrivals += 1;
                     let peer = self.peer;
                     let service = self.service.clone();
                     let socket = Arc::new(socket);
@@ -238,6 +256,7 @@ impl Listener {
     /// Sends the answering datagrams to their clients, and forgets the clients whose channels have ended.
     /// Returns the refusal of a channel that could not be opened.
     fn poll_clients(&mut self, cx: &mut Context<'_>) -> Poll<Refusal> {
+        self.arrivals = 0;
         let mut at = 0;
         while let Some(Client { answers, is_open, flow }) = self.clients.get_mut(at) {
             if let (Some(flow), Some(udp)) = (flow, &mut self.udp) {
@@ -318,5 +337,39 @@ impl Listener {
         udp.forward(length, socket.get_ref());
         self.new_flow = Some(Flow { origin: udp.origin, sender, socket });
         Poll::Ready(Ok(Some(theirs)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::poll_fn, net::UdpSocket};
+
+    use super::*;
+
+    #[test]
+    fn a_client_gets_its_answer_while_new_senders_keep_coming() {
+        let mut port: Port = "127.0.0.1:1/udp".parse().expect("a port");
+        port.addr.set_port(0);
+        let sockets = bind(&mut port, false).expect("binds");
+        let mut listeners =
+            Listener::all(sockets, crate::tests::peer(1), &Service::Port(port)).expect("polled");
+        let senders = Vec::from_iter(
+            (0..limits::TUNNEL_CALLS + 3).map(|_| UdpSocket::bind("127.0.0.1:0").expect("binds")),
+        );
+        for sender in &senders {
+            sender.send_to(b"?", port.addr).expect("sends");
+        }
+        let mut channels = Vec::new();
+        // The kernel's queue never runs empty.
+        for _ in 1..senders.len() {
+            let open =
+                smol::block_on(poll_fn(|cx| Listener::poll_all(&mut listeners, cx))).expect("a channel");
+            open.socket.send(b"!").expect("sends");
+            let (node, answers) = async_channel::bounded(1);
+            Listener::add(&mut listeners, answers);
+            channels.push((open, node));
+        }
+        senders[0].set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+        assert_eq!(senders[0].recv(&mut [0; 2]).ok(), Some(1));
     }
 }

@@ -275,7 +275,11 @@ impl Proxy {
     async fn send_autoconfig(&self, socket: Arc<Socket>, local: SocketAddr) -> Result<(), Rejection> {
         let known = self.known_networks(None).await;
         let patience = if known.is_empty() { FIRST_NETWORKS_PATIENCE } else { NETWORKS_PATIENCE };
-        let networks = timeout(patience, self.refresh_networks()).await.flatten().unwrap_or(known);
+        let networks = timeout(patience, self.refresh_networks()).await.flatten().unwrap_or_else(|| {
+            // The router may only be slow, so ask it again in the background. A signal may be waiting already.
+            let _ = self.reached.try_send(());
+            known
+        });
         let reply = autoconfig::file(local, &networks);
         if networks.is_empty() {
             let why = format!(

@@ -9,7 +9,7 @@ use super::identity_source;
 use crate::{
     app::cli::NodeOptions,
     base::{
-        features,
+        features, logs,
         model::{leaf::HUB, spelling},
         store,
     },
@@ -88,7 +88,11 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
         &options.lan_domain,
     )
     .unwrap_or_default();
-    config.forwards = ForwardRule::all(&options.forward, &options.socks).unwrap_or_default();
+    // A new contact can give two rules the same port.
+    match ForwardRule::all(&options.forward, &options.socks) {
+        Ok(rules) => config.forwards = rules,
+        Err(e) => logs::warn!("{e}"),
+    }
     config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
     if let Ok(lists) = access::lists(&options.allow, &options.deny) {
         (config.allow, config.deny) = lists;

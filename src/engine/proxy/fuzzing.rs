@@ -1,9 +1,12 @@
 //! Fuzz targets for all that the proxy reads from clients, servers and routers, and their seeds.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    io::Read,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use super::{
-    Request, autoconfig, http,
+    Request, autoconfig, http, relay,
     socks::{self, Parsed},
 };
 use crate::engine::{limits::CHANNEL_NAME_BYTES, settings::Service};
@@ -69,6 +72,35 @@ pub(crate) fn clients() -> Vec<Vec<u8>> {
         b"PUT http://nas.lan:5000/a?b HTTP/1.1\r\nContent-Length: 1\r\nProxy-Connection: keep-alive\r\n\r\n."
             .into(),
     ]
+}
+
+/// Passes on the input as a chunked body. Returns the bytes that the server gets, if the body is valid.
+pub(super) fn chunked_body(input: &[u8]) -> Option<Vec<u8>> {
+    let (client, sender) = relay::socket_pair().expect("sockets");
+    let (server, mut receiver) = relay::socket_pair().expect("sockets");
+    assert_eq!(sender.send(input).ok(), Some(input.len()));
+    drop(sender);
+    let request = http::Outgoing { head: Vec::new(), body: http::Body::Chunked };
+    let sending = async move { relay::send_request(&client, &server, request).await };
+    std::thread::scope(|scope| {
+        let result = scope.spawn(|| smol::block_on(sending));
+        let mut received = Vec::new();
+        receiver.read_to_end(&mut received).expect("reads");
+        result.join().expect("no panic").map(|()| received)
+    })
+}
+
+/// Asserts that a server gets a chunked body unchanged, and up to an empty line at most.
+pub(crate) fn chunks(input: &[u8]) -> bool {
+    // A socket pair takes this much at once.
+    let input = &input[..input.len().min(4096)];
+    let Some(received) = chunked_body(input) else { return false };
+    assert!(input.starts_with(&received) && http::is_whole_head(&received));
+    true
+}
+
+pub(crate) fn chunked_bodies() -> Vec<Vec<u8>> {
+    vec![b"2;a=b\r\nhi\r\n0\r\nExpires: 0\r\n\r\nGET http://other.lan/".into()]
 }
 
 /// Rewrites the head of a server's response.

@@ -3,7 +3,15 @@
 //! The tunnel cannot have the client's socket, because a client may send its next request on the same connection,
 //! although that is for another host. The first host would then see its cookies, and answer in the other's place.
 
-use std::{io, net::Shutdown, sync::Arc};
+use std::{
+    io,
+    net::Shutdown,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use httparse::Status;
 use smol::future::{or, pending};
@@ -15,10 +23,14 @@ use super::{
     socks::Code,
     stream::{copy, finish, read_lines, write_all},
 };
-use crate::{engine::api::Failure, net::transport::readiness::PolledSocket};
+use crate::{base::delay::Delay, engine::api::Failure, net::transport::readiness::PolledSocket};
 
 /// Size of the buffer in each direction between a request and its tunnel. The kernel doubles it.
 const PAIR_BUFFER_BYTES: usize = 16 * 1024;
+
+/// How long a response may take to begin after the client has closed its side. Most such clients have given up, and
+/// a hung device must not collect their slots.
+const HALF_CLOSED_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns the socket that stands for the server, and the socket for the channel.
 pub(super) fn socket_pair() -> io::Result<(PolledSocket, Socket)> {
@@ -38,6 +50,7 @@ pub(super) async fn exchange(
     // This fails if the client has left.
     let _ = socket.set_tcp_nodelay(true);
     let Ok(client) = PolledSocket::new(socket.clone()) else { return Ok(()) };
+    let has_response = AtomicBool::new(false);
     let upload = async {
         if send_request(&client, &server, request).await.is_some() {
             // Some servers take the end of the stream for the end of the client, so it waits for that.
@@ -45,7 +58,8 @@ pub(super) async fn exchange(
         }
         // If the channel has failed, the download reports that.
         let _ = server.get_ref().shutdown(Shutdown::Write);
-        pending().await
+        Delay::new(HALF_CLOSED_PATIENCE).await;
+        if has_response.load(Ordering::Relaxed) { pending().await } else { Ok(false) }
     };
     let download = async {
         if send_response_head(&server, &client).await.is_none() {
@@ -54,6 +68,7 @@ pub(super) async fn exchange(
                 "a device has closed its connection without an HTTP response",
             ));
         }
+        has_response.store(true, Ordering::Relaxed);
         Ok(copy(&server, Some(&client), u64::MAX).await.is_some() && failure.get().is_none())
     };
     let is_complete = or(download, upload).await?;
@@ -65,7 +80,11 @@ pub(super) async fn exchange(
 }
 
 /// Sends the head of a request, and copies its body.
-async fn send_request(client: &PolledSocket, server: &PolledSocket, request: Outgoing) -> Option<()> {
+pub(super) async fn send_request(
+    client: &PolledSocket,
+    server: &PolledSocket,
+    request: Outgoing,
+) -> Option<()> {
     let Outgoing { head: mut lines, body } = request;
     let mut is_last = body != Body::Chunked;
     let mut count = if let Body::Bytes(count) = body { count } else { 0 };

@@ -168,3 +168,16 @@ proptest! {
         fuzzing::networks(list.as_bytes());
     }
 }
+
+proptest! {
+    #[test]
+    fn a_chunked_body_ends_before_the_next_request(chunks in vec("[0a\r\n]{1,40}".prop_map(String::into_bytes), 0..6)) {
+        let mut body = Vec::new();
+        for chunk in chunks {
+            body.extend([format!("{:x}\r\n", chunk.len()).as_bytes(), &chunk, b"\r\n"].concat());
+        }
+        body.extend(b"0\r\n\r\n");
+        let input = [&body[..], b"GET http://other.lan/ HTTP/1.1\r\nCookie: secret\r\n\r\n"].concat();
+        prop_assert_eq!(fuzzing::chunked_body(&input), Some(body));
+    }
+}

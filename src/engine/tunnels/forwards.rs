@@ -6,6 +6,7 @@ pub(crate) mod fuzzing;
 mod networks;
 mod port;
 
+use std::net::Ipv4Addr;
 use std::task::{Context, Poll};
 
 use libp2p::PeerId;
@@ -72,8 +73,11 @@ impl Forwards {
             }
             self.update_ports();
         }
-        for port in &mut self.ports {
-            if let ready @ Poll::Ready(_) = port.poll(&self.handle, cx) {
+        for at in 0..self.ports.len() {
+            if let ready @ Poll::Ready(_) = self.ports[at].poll(&self.handle, cx) {
+                // Move the port to the end, so that a flood at one port does not shut the others out.
+                let last = self.ports.len() - 1;
+                self.ports.swap(at, last);
                 return ready;
             }
         }
@@ -81,7 +85,7 @@ impl Forwards {
     }
 
     /// Removes the saved rules that lead to a peer, and its known networks.
-    pub(super) fn forget(&mut self, peer: PeerId) {
+    pub(crate) fn forget(&mut self, peer: PeerId) {
         if self.file.is_unreadable() && !self.removed_while_unreadable.contains(&peer) {
             self.removed_while_unreadable.push(peer);
         }
@@ -161,7 +165,7 @@ impl Forwards {
         if position.is_none() {
             self.check_not_configured(listen)?;
             let has_number = |rule: &ForwardRule| rule.ends.listen.addr.port() == listen.addr.port();
-            let is_number_alone = listen.addr.ip().is_loopback() && !listen.is_udp;
+            let is_number_alone = listen.addr.ip() == Ipv4Addr::LOCALHOST && !listen.is_udp;
             if is_number_alone && self.saved.iter().filter(|rule| has_number(rule)).count() == 1 {
                 position = self.saved.iter().position(has_number);
             }

@@ -96,7 +96,7 @@ fn describe(forward: &JsonValue, is_removed: bool) -> String {
     line += if forward.has("saved") { "; saved" } else { "; by the configuration" };
     if forward.has("error") {
         line += &format!("; not listening: {}", forward.text("error"));
-    } else if is_proxy {
+    } else if is_proxy && listen.parse::<Port>().is_ok_and(|port| !port.addr.ip().is_unspecified()) {
         line += &format!("; a browser can use http://{listen}{}", autoconfig::PATH);
     }
     line
