@@ -31,8 +31,11 @@ const REMEMBERED_LINES: usize = 32;
 /// The rate of the lines of one [`Kind`]. At 150 bytes a line, it allows 18 kB an hour.
 const LINES: Rate = Rate { burst: 40, interval: Duration::from_secs(30) };
 
+/// The rate of the lines about strangers. Anybody can cause them, so they take days to fill a router's log.
+const STRANGER_LINES: Rate = Rate { burst: 10, interval: Duration::from_secs(30 * 60) };
+
 /// Minimum interval between two lines that count the omitted ones.
-const SUMMARY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -114,8 +117,9 @@ impl AccessLog {
 
 impl Limits {
     fn admit(&mut self, kind: Kind, line: &str, now: Instant) -> bool {
+        let rate = if matches!(kind, Kind::Stranger) { STRANGER_LINES } else { LINES };
         let is_admitted = EQUAL_LINES.admit_key(&mut self.by_line, REMEMBERED_LINES, line.into(), now)
-            && LINES.admit(&mut self.by_kind[kind as usize], now);
+            && rate.admit(&mut self.by_kind[kind as usize], now);
         self.omitted.add(usize::from(!is_admitted));
         is_admitted
     }
@@ -136,7 +140,7 @@ mod tests {
         let now = Instant::now();
         let strangers = (0..1000).filter(|peer| limits.admit(Kind::Stranger, &peer.to_string(), now)).count();
         let downloads = (0..1000).filter(|_| limits.admit(Kind::Connected, "80", now)).count();
-        assert_eq!([strangers, downloads, limits.omitted.count()], [40, 6, 1954]);
+        assert_eq!([strangers, downloads, limits.omitted.count()], [10, 6, 1984]);
         assert!(limits.admit(Kind::Connected, "22", now) && limits.admit(Kind::Refused, "23", now));
     }
 }

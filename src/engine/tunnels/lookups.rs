@@ -9,6 +9,8 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 
+#[cfg(feature = "mdns")]
+use crate::net::discovery::mdns::lookup as multicast;
 use crate::{
     base::{files, timeout::timeout},
     engine::settings::lan_service::host_name,
@@ -135,16 +137,14 @@ async fn look_up(name: String, networks: Vec<Prefix>) -> Found {
 
 /// Looks a name up in the hosts file and in DNS. Multicast DNS is asked at the same time for a name in `local`,
 /// which some homes also have in their name server.
-#[cfg_attr(not(feature = "mdns"), expect(unused_variables))]
 async fn by_dns_or_mdns(name: &str, networks: &[Prefix]) -> Vec<IpAddr> {
     let unicast = async {
         let found = timeout(LOOKUP_TIMEOUT, dns::addresses(name, Default::default())).await;
         found.and_then(Result::ok).unwrap_or_default()
     };
     let unicast = unicast.boxed();
-    #[cfg(feature = "mdns")]
     if name.ends_with(".local") {
-        let multicast = crate::net::discovery::mdns::lookup::addresses(name, networks).boxed();
+        let multicast = multicast::addresses(name, networks).boxed();
         let (mut found, other) = futures::future::select(unicast, multicast).await.into_inner();
         // Some providers answer every name with an address of their own.
         let is_expected =
@@ -155,4 +155,12 @@ async fn by_dns_or_mdns(name: &str, networks: &[Prefix]) -> Vec<IpAddr> {
         return found;
     }
     unicast.await
+}
+
+/// Stands in for multicast DNS in a build without it.
+#[cfg(not(feature = "mdns"))]
+mod multicast {
+    pub(super) async fn addresses(_: &str, _: &[super::Prefix]) -> Vec<super::IpAddr> {
+        Vec::new()
+    }
 }

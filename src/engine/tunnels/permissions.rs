@@ -185,6 +185,10 @@ impl Permissions {
                         Reason::Denied => {}
                         reason => refusal = reason,
                     }
+                    // The machine's own name may resolve to loopback alone, and still means all its addresses.
+                    if ip.is_loopback() && !name.ends_with("localhost") {
+                        self.add_own_addresses(*number, &mut targets);
+                    }
                 }
                 refusal
             }
@@ -220,6 +224,17 @@ impl Permissions {
             Err(Reason::Denied) if is_by_name && is_own() => Reason::ThisMachine,
             Err(reason) => reason,
             Ok(_) => Reason::Denied,
+        }
+    }
+
+    /// Adds the permitted TCP ports with this number at the addresses of this machine, apart from loopback.
+    fn add_own_addresses(&self, number: u16, targets: &mut Vec<Target>) {
+        for port in self.ports().filter(|port| !port.is_udp && port.addr.port() == number) {
+            let ip = port.addr.ip();
+            if !ip.is_loopback() && !ip.is_unspecified() && lan::is_own(ip) {
+                let is_by_name = true;
+                self.add_targets(port, is_by_name, targets);
+            }
         }
     }
 

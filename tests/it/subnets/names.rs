@@ -26,27 +26,30 @@ impl Home {
 }
 
 /// Answers the queries of multicast DNS for `label.local`, on the host that has the address `own`.
-fn announce(host: &warren_lab::Host, own: [u8; 4], label: &str, addresses: &[&str]) {
+fn announce(host: &warren_lab::Host, own: [u8; 4], label: &str, addresses: &[&str], answers_at_once: usize) {
     let group = Ipv4Addr::new(224, 0, 0, 251);
     let socket = udp(host, "0.0.0.0:5353");
     socket.set_read_timeout(None).expect("no timeout");
     socket.join_multicast_v4(&group, &own.into()).expect("joins");
     socket2::SockRef::from(&socket).set_multicast_if_v4(&own.into()).expect("an interface");
     let name = [&[label.len() as u8], label.as_bytes(), b"\x05local\0"].concat();
-    let mut answer = vec![0, 0, 0x84, 0, 0, 0, 0, addresses.len() as u8, 0, 0, 0, 0];
+    let mut answers = Vec::new();
     for address in addresses {
         let (kind, data) = match address.parse::<Ipv4Addr>() {
             Ok(ip) => (1, ip.octets().to_vec()),
             Err(_) => (28, address.parse::<Ipv6Addr>().expect("an address").octets().to_vec()),
         };
         // The class is IN with the bit that flushes caches, and the lifetime is 120 s.
-        answer.extend([&name[..], &[0, kind, 0x80, 1, 0, 0, 0, 120, 0, data.len() as u8], &data].concat());
+        let record = [0, kind, 0x80, 1, 0, 0, 0, 120, 0, data.len() as u8];
+        answers.push([&[0, 0, 0x84, 0, 0, 0, 0, 1, 0, 0, 0, 0], &name[..], &record, &data].concat());
     }
     thread::spawn(move || {
         loop {
             let (query, _) = receive(&socket);
             if query[2] & 0x80 == 0 && query[12..].starts_with(&name) {
-                socket.send_to(&answer, (group, 5353)).expect("sends");
+                for answer in answers.drain(..answers_at_once.min(answers.len())) {
+                    socket.send_to(&answer, (group, 5353)).expect("sends");
+                }
             }
         }
     });
@@ -56,10 +59,12 @@ fn announce(host: &warren_lab::Host, own: [u8; 4], label: &str, addresses: &[&st
 #[ignore = "needs root and iproute2"]
 fn multicast_dns_is_asked_only_in_the_permitted_networks() {
     let home = Home::start(&["192.168.1.0/24", "fd00:1::/64"]);
-    announce(&home.devices, [192, 168, 1, 20], "printer", &["192.168.1.21", "fe80::20", "fd00:1::20"]);
-    announce(&home.guest, [192, 168, 9, 20], "camera", &["192.168.1.30"]);
+    announce(&home.devices, [192, 168, 1, 20], "printer", &["192.168.1.21", "fe80::20", "fd00:1::20"], 3);
+    announce(&home.devices, [192, 168, 1, 20], "lamp", &["fd00:9::20", "192.168.1.20"], 1);
+    announce(&home.guest, [192, 168, 9, 20], "camera", &["192.168.1.30"], 1);
     let _proxy = home.proxy();
     home.assert_reaches("Printer.local:80", "fd00:1::20");
+    home.assert_reaches("lamp.local:80", "192.168.1.20");
     home.assert_replies(HOST_UNREACHABLE, &["camera.local:80"]);
 }
 
@@ -112,7 +117,8 @@ fn the_plain_port_serves_the_own_names_and_addresses_through_loopback() {
         home.assert_reaches(&format!("{host}:80"), "127.0.0.1");
     }
     home.assert_reaches("router.lan:81", "192.168.1.1");
-    home.assert_replies(NOT_ALLOWED, &["pi:81", "127.0.0.1:81", "192.168.1.2:81", "pi:83"]);
+    home.assert_reaches("pi:81", "192.168.1.1");
+    home.assert_replies(NOT_ALLOWED, &["localhost:81", "127.0.0.1:81", "192.168.1.2:81", "pi:83"]);
     home.assert_replies(NOT_ALLOWED, &["blocked.lan:80", "0.0.0.0:80", "127.0.1.1:80", "192.168.9.20:80"]);
     home.assert_replies(CONNECTION_REFUSED, &["192.168.1.1:82", "router.lan:82"]);
     let refused = home.laptop.run("forward --stdio router:pi:83");

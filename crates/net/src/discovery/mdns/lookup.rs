@@ -33,7 +33,7 @@ const QUERIES: u8 = 3;
 /// Time that each query waits for an answer. It is the minimum interval of RFC 6762, section 5.2.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a lookup waits for further addresses after the first. Each IP family may have its own answer.
+/// How long a lookup waits for further addresses after the first useful one. Each IP family may have its own answer.
 const LINGER: Duration = Duration::from_millis(150);
 
 /// Maximum number of sockets of one lookup: both IP families on eight interfaces.
@@ -62,6 +62,8 @@ pub async fn addresses(name: &str, networks: &[Prefix]) -> Vec<IpAddr> {
         segments.iter().filter_map(|segment| Socket::open(*segment).ok()).take(SEGMENTS).collect();
     let mut buffer = vec![0; DATAGRAM_BYTES];
     let mut found = Vec::new();
+    // The answer with a device's other IP family may be lost or late.
+    let is_useful = |ip: &IpAddr| networks.is_empty() || networks.iter().any(|network| network.contains(*ip));
     let mut queries_left = if sockets.is_empty() { 0 } else { QUERIES };
     let mut due = Instant::now();
     for _ in 0..DATAGRAMS {
@@ -89,9 +91,9 @@ pub async fn addresses(name: &str, networks: &[Prefix]) -> Vec<IpAddr> {
         if let Some(Ok((length, from))) = timeout(due - now, receive).await
             && from.port() == PORT
         {
-            let was_empty = found.is_empty();
+            let had_useful = found.iter().any(is_useful);
             add_addresses(&buffer[..length], &name, &mut found);
-            if was_empty && !found.is_empty() {
+            if !had_useful && found.iter().any(is_useful) {
                 queries_left = 0;
                 due = Instant::now() + LINGER;
             }
