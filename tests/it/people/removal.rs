@@ -295,6 +295,9 @@ fn the_node_is_not_stopped_unasked_from_a_login_that_it_carries() {
     pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
     let login = Login::new(&laptop, &pi, &server);
     login.asks(&["quit", "ctl quit", "quit --json"]);
+    let mut in_tmux_from_home = warren(&pi.dir);
+    in_tmux_from_home.arg("quit").env("SSH_CONNECTION", format!("192.168.1.9 1 192.168.1.2 {port}"));
+    assert_eq!(finish_command(&pi.dir, in_tmux_from_home).code, Some(1));
     let mut asking = warren(&pi.dir);
     asking.arg("quit").env("SSH_CONNECTION", &login.connection);
     let mut screen = Pty::start(asking);

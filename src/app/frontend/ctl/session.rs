@@ -5,7 +5,6 @@
 use std::{
     env, fs,
     io::{self, IsTerminal},
-    net::IpAddr,
 };
 
 use libp2p::PeerId;
@@ -22,6 +21,9 @@ use crate::{
 
 /// The variable in which an ssh server names the client's address and port, and then its own.
 const SSH_VARIABLE: &str = "SSH_CONNECTION";
+
+/// The usual port of an ssh server.
+const SSH_PORT: u16 = 22;
 
 /// Maximum number of ancestors whose environment is searched. Real chains are far shorter, but process IDs that
 /// are reused during the search could form a loop.
@@ -50,7 +52,7 @@ pub(super) fn confirm_stop(
     connect: &dyn Fn() -> Result<ControlClient, CtlError>,
     is_json: bool,
 ) -> Result<bool, CtlError> {
-    if ssh_connection().is_none() && env::var_os("WARREN_PEER").is_none() {
+    if login_ports().is_none() && env::var_os("WARREN_PEER").is_none() {
         return Ok(false);
     }
     let answer = connect().and_then(|mut client| client.ask(&with_session(Object::command("check_stop"))));
@@ -87,22 +89,29 @@ fn ask_user() -> Result<(), CtlError> {
 fn with_session(command_json: Object) -> Object {
     let caller = env::var("WARREN_PEER").ok().and_then(|peer| peer.parse::<PeerId>().ok());
     let command_json = command_json.maybe("caller", caller.as_ref());
-    let Some((client, client_port, server_port)) = ssh_connection().as_deref().and_then(parse_connection)
-    else {
-        return command_json;
-    };
+    let Some((client_port, server_port)) = login_ports() else { return command_json };
     let command_json = command_json.number("loginTo", u32::from(server_port));
     // In tmux or screen, the variable may be from a login that has ended. Any login from this machine may then be
     // the present one.
-    if client.is_loopback() && !is_connected(client_port, server_port) {
+    if !is_connected(server_port, client_port) {
         return command_json;
     }
     command_json.number("loginFrom", u32::from(client_port))
 }
 
-/// Returns the value of [`SSH_VARIABLE`]. sudo drops it, so the ancestors of this process are searched too.
-fn ssh_connection() -> Option<String> {
-    if let Ok(value) = env::var(SSH_VARIABLE) {
+/// Returns the client's port and the server's port of the ssh login that has started this process. A tmux or
+/// screen that was started at the console counts as a login at the usual port that has ended.
+fn login_ports() -> Option<(u16, u16)> {
+    let Some(connection) = inherited(SSH_VARIABLE) else {
+        return inherited("TMUX").or_else(|| inherited("STY")).map(|_| (0, SSH_PORT));
+    };
+    let mut words = connection.split(' ');
+    Some((words.nth(1)?.parse().ok()?, words.nth(1)?.parse().ok()?))
+}
+
+/// Returns the value of a variable. sudo drops variables, so the ancestors of this process are searched too.
+fn inherited(name: &str) -> Option<String> {
+    if let Ok(value) = env::var(name) {
         return Some(value);
     }
     let mut process = String::from("self");
@@ -116,7 +125,9 @@ fn ssh_connection() -> Option<String> {
         // The environment of another user's process cannot be read.
         let variables = fs::read(format!("/proc/{process}/environ")).unwrap_or_default();
         for variable in String::from_utf8_lossy(&variables).split('\0') {
-            if let Some((SSH_VARIABLE, value)) = variable.split_once('=') {
+            if let Some((key, value)) = variable.split_once('=')
+                && key == name
+            {
                 return Some(value.into());
             }
         }
@@ -124,20 +135,13 @@ fn ssh_connection() -> Option<String> {
     None
 }
 
-/// Returns the client's address, its port, and the server's port.
-fn parse_connection(value: &str) -> Option<(IpAddr, u16, u16)> {
-    let mut words = value.split(' ');
-    let client = words.next()?.parse::<IpAddr>().ok()?.to_canonical();
-    Some((client, words.next()?.parse().ok()?, words.nth(1)?.parse().ok()?))
-}
-
 /// Whether this machine has an established TCP connection between two ports.
-fn is_connected(client_port: u16, server_port: u16) -> bool {
+fn is_connected(local_port: u16, remote_port: u16) -> bool {
     const ESTABLISHED: &str = "01";
 
     let has_port = |address: &str, port: u16| address.ends_with(&format!(":{port:04X}"));
     let is_wanted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, remote, ESTABLISHED, ..] => has_port(local, client_port) && has_port(remote, server_port),
+        [_, local, remote, ESTABLISHED, ..] => has_port(local, local_port) && has_port(remote, remote_port),
         _ => false,
     };
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
