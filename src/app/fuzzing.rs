@@ -48,6 +48,8 @@ pub const LOOKUPS: Target = Target(&[
     (net::transport::netlink::fuzzing::dump, net::transport::netlink::fuzzing::samples),
     (net::transport::netlink::fuzzing::table, net::transport::netlink::fuzzing::tables),
     (system::machine, system::machines),
+    #[cfg(feature = "mdns")]
+    (net::discovery::mdns::fuzzing::host_answer, net::discovery::mdns::fuzzing::host_answers),
 ]);
 
 /// The broker's clients, their WebSocket, and its files.
@@ -72,6 +74,7 @@ pub const PEERS: Target = Target(&[
         crate::engine::meeting::peer_record::fuzzing::samples,
     ),
     (crate::engine::leaves::fuzzing::stream, crate::engine::leaves::fuzzing::streams),
+    (node::fuzzing::permissions, node::fuzzing::permission_lists),
     (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
     (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
     #[cfg(feature = "stun")]
@@ -94,8 +97,6 @@ pub const SETTINGS: Target = Target(&[
     (settings::word, settings::words),
     #[cfg(feature = "dns")]
     (net::transport::dns::fuzzing::settings, net::transport::dns::fuzzing::files),
-    #[cfg(feature = "mdns")]
-    (net::discovery::mdns::fuzzing::host_answer, net::discovery::mdns::fuzzing::host_answers),
 ]);
 
 /// The files of the state directory.
@@ -122,8 +123,10 @@ pub const TYPED: Target = Target(&[
     (frontend::fuzzing::chat, frontend::fuzzing::chats),
     (frontend::fuzzing::json_line, frontend::fuzzing::json_lines),
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
+    (frontend::fuzzing::ssh_options, frontend::fuzzing::ssh_lines),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
     (crate::engine::proxy::fuzzing::client, crate::engine::proxy::fuzzing::clients),
+    (crate::engine::proxy::fuzzing::chunks, crate::engine::proxy::fuzzing::chunked_bodies),
     (crate::engine::proxy::fuzzing::response, crate::engine::proxy::fuzzing::responses),
     (crate::engine::proxy::fuzzing::networks, crate::engine::proxy::fuzzing::network_lists),
 ]);

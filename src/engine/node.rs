@@ -63,13 +63,13 @@ use self::{
     browsers::Browsers,
     choice::Choices,
     connectivity::Connectivity,
-    contact_hooks::{ContactHooks, NoRooms},
     contacts::Contacts,
-    device_list::PermissionQueries,
+    device_list::DeviceList,
     dht::Dht,
     exposure::Exposure,
     listening::Listening,
-    parts::Parts,
+    pairing::Pairings,
+    parts::{Context, Parts},
     pings::Pings,
     relaying::Relaying,
     reload::Reloads,
@@ -83,7 +83,7 @@ use self::{
 use crate::{
     base::{
         accounts::Account,
-        faults::{FaultList, Kind, faults},
+        faults::FaultList,
         features::{self, Optional},
         logs,
         metrics::Metrics,
@@ -93,7 +93,6 @@ use crate::{
     engine::{
         api::{Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
         meeting::Meeting,
-        pairing::Pairing,
         paths::{self, Paths},
         peering::Connections,
         room_members::RoomMembers,
@@ -101,7 +100,6 @@ use crate::{
         tunnels::{Tunnels, forwards::Forwards},
     },
     net::{
-        connections::dial_error::{detail, is_missing_family, is_permanent},
         nat::Traversal,
         protocols::{Streams, streams},
         relay::limits::NEGOTIATING_STREAMS,
@@ -127,13 +125,13 @@ pub(crate) struct Node {
     rooms: OptionalRooms,
     /// The round trips that clients have asked to measure.
     pings: Optional<Pings, { features::CONTROL.is_built as usize }>,
-    permission_queries: Optional<PermissionQueries, { features::PAIRING.is_built as usize }>,
+    device_list: DeviceList,
     /// Counts the bytes received and sent.
     traffic: transport::traffic::Traffic,
     /// The peers that the user has paired with, and the stored permissions.
     contacts: Contacts,
     /// Makes two nodes contacts by a short code.
-    pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
+    pairings: Pairings,
     /// Finds peers through the mainline DHT.
     meeting: Meeting,
     /// NAT traversal. Boxed, because a debug build keeps many copies of a node on its stack.
@@ -257,10 +255,10 @@ impl Node {
             paths,
             rooms,
             pings: Optional::new(|| Pings::new(&streams)),
-            permission_queries: Optional::new(|| PermissionQueries::new(&streams)),
+            device_list: DeviceList::new(&streams),
             traffic,
             contacts: Contacts::open(config.kept.as_ref(), faults),
-            pairing: Optional::new(|| Pairing::new(local, &streams)),
+            pairings: Pairings::new(local, &streams),
             meeting,
             traversal: Box::new(traversal),
             dht: Dht::new(config, local, &streams),
@@ -285,7 +283,10 @@ impl Node {
             self.swarm.behaviour_mut().set_throttle_reports(sender);
         }
         self.guess_networks();
-        self.listen(config)?;
+        self.listening.begin(config, &mut self.swarm, &self.browsers, &self.api.faults)?;
+        for addr in &config.external {
+            self.swarm.add_external_address(addr.clone());
+        }
         if config.nick.is_some() {
             self.choices.set_nick(config.nick.as_ref());
         }
@@ -389,13 +390,17 @@ impl Node {
                 self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
             }
             LoopEvent::Throttling(event) => self.on_throttling(event),
-            LoopEvent::Pairing(event) => self.on_pairing(event),
+            LoopEvent::Pairing(event) => {
+                let (pairings, _, mut cx) = self.split();
+                pairings.on_event(event, &mut cx)
+            }
             LoopEvent::Meeting(event) => self.meeting.on_event(event, Instant::now()),
             LoopEvent::Dht(event) => self.on_dht(event),
             LoopEvent::Snapshot(request) => rooms::snapshot::answer(self, request),
             LoopEvent::Ping(ping) if features::CONTROL.is_built => self.on_ping_ended(&ping, Instant::now()),
             LoopEvent::PermissionQuery(event) if features::PAIRING.is_built => {
-                self.on_permission_query(event)
+                let (_, device_list, mut cx) = self.split();
+                device_list.on_event(event, &mut cx)
             }
             LoopEvent::Ping(_) | LoopEvent::PermissionQuery(_) | LoopEvent::Timer => {}
         }
@@ -423,9 +428,10 @@ impl Node {
         let now = Instant::now();
         let _entered = Account::Node.enter();
         self.with_rooms(|rooms, node| rooms.poll_first(now, node));
-        self.poll_listening(now);
+        self.listening.poll(&mut self.swarm, &self.api.faults, now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
-        self.poll_pairing(now);
+        let (pairings, _, mut cx) = self.split();
+        pairings.poll(now, &mut cx);
         self.poll_relayed_contacts();
         self.connections.is_strained =
             self.timer.is_starved(now) || self.rooms.get().is_some_and(|rooms| rooms.is_strained());
@@ -463,7 +469,7 @@ impl Node {
         let mut cx = meeting::Context {
             rooms: members(&self.rooms),
             contacts: self.contacts.stored(),
-            pairing: self.pairing.get(),
+            pairing: self.pairings.protocol(),
             exposure: &self.exposure,
             swarm: &mut self.swarm,
             connections: &mut self.connections,
@@ -481,114 +487,50 @@ impl Node {
         if let Some((room, peers)) =
             self.dht.on_event(event, members(&self.rooms), &mut self.swarm, book, metrics, now)
         {
-            self.on_providers(&room, peers, now);
+            let (pairings, _, mut cx) = self.split();
+            pairings.on_providers(&room, peers, now, &mut cx);
         }
     }
 
-    /// Borrows the rooms, if this build has them, and the parts of the node that they use.
+    /// Borrows the subsystems that stand above the rooms, and all that they use.
     #[inline(always)]
-    fn split(&mut self) -> (Option<&mut RoomServices>, Parts<'_>) {
-        let Node {
-            swarm,
-            browsers,
-            connections,
-            contacts,
-            meeting,
-            dht,
-            tunnels,
-            choices,
-            exposure,
-            api,
-            ..
-        } = self;
-        let config = self.reloads.config_mut();
-        let traversal = &mut self.traversal;
-        let parts = Parts {
-            config,
-            swarm,
-            browsers,
-            connections,
-            contacts,
-            meeting,
-            traversal,
-            dht,
-            tunnels,
-            choices,
-            exposure,
-            api,
+    fn split(&mut self) -> (&mut Pairings, &mut DeviceList, Context<'_>) {
+        let node = Parts {
+            config: self.reloads.config_mut(),
+            swarm: &mut self.swarm,
+            browsers: &self.browsers,
+            connections: &mut self.connections,
+            contacts: &mut self.contacts,
+            meeting: &mut self.meeting,
+            traversal: &mut self.traversal,
+            dht: &mut self.dht,
+            tunnels: &mut self.tunnels,
+            choices: &mut self.choices,
+            exposure: &self.exposure,
+            api: &mut self.api,
         };
-        (self.rooms.get_mut().map(|rooms| &mut **rooms), parts)
+        let rooms = self.rooms.get_mut().map(|rooms| &mut **rooms);
+        (&mut self.pairings, &mut self.device_list, Context { rooms, node })
+    }
+
+    #[inline(always)]
+    fn context(&mut self) -> Context<'_> {
+        self.split().2
     }
 
     fn parts(&mut self) -> Parts<'_> {
-        self.split().1
+        self.context().node
     }
 
     /// Runs an operation of the rooms. Returns `None` in a build without them.
     #[inline(always)]
     fn with_rooms<T>(&mut self, run: impl FnOnce(&mut RoomServices, &mut Parts<'_>) -> T) -> Option<T> {
-        let (rooms, mut parts) = self.split();
-        Some(run(rooms?, &mut parts))
+        self.context().with_rooms(run)
     }
 
     /// Runs an operation of the contacts, with the subsystems that it needs.
     fn with_contacts<T>(&mut self, run: impl FnOnce(&mut Contacts, &mut contacts::Context<'_>) -> T) -> T {
-        let (rooms, mut parts) = self.split();
-        let hooks: &mut dyn ContactHooks = match rooms {
-            Some(rooms) => rooms,
-            None => &mut NoRooms,
-        };
-        parts.with_contacts(hooks, run)
-    }
-
-    /// Starts listening on the configured addresses. Only a permanent error fails the start; others are
-    /// retried.
-    fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
-        let now = Instant::now();
-        for (index, addr) in self.listening.due(now) {
-            // If the usual port is in use, fall back to any free port.
-            let at_usual_port =
-                self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
-            let result = match at_usual_port {
-                Some(listener) => Ok(listener),
-                None => self.swarm.listen_on(addr.clone()),
-            };
-            let is_one_of_defaults = !config.is_listen_named && config.listen.len() > 1;
-            match result {
-                Ok(listener) => self.listening.on_listening(index, listener),
-                // A machine without IPv6 causes no warning, unless the address was set explicitly.
-                Err(e) if is_one_of_defaults && is_missing_family(&e) => {
-                    logs::info!("not listening on {addr}: {}", detail(&e));
-                    self.listening.omit(index);
-                }
-                Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
-                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
-            }
-        }
-        for addr in &config.external {
-            self.swarm.add_external_address(addr.clone());
-        }
-        Ok(())
-    }
-
-    /// Retries the addresses on which this node does not listen yet, or no longer listens.
-    fn poll_listening(&mut self, now: Instant) {
-        for (index, addr) in self.listening.due(now) {
-            match self.swarm.listen_on(addr.clone()) {
-                Ok(listener) => {
-                    self.listening.on_listening(index, listener);
-                    faults!(self.api.faults, Kind::NotListening).end(&addr);
-                }
-                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
-            }
-        }
-    }
-
-    fn on_listen_failure(&mut self, index: usize, addr: &Multiaddr, why: String, now: Instant) {
-        let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
-        if self.listening.on_failure(index, why, now) {
-            faults!(self.api.faults, Kind::NotListening).begin(addr, message);
-        }
+        self.context().with_contacts(run)
     }
 
     fn connectivity(&self) -> Connectivity<'_> {

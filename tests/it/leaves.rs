@@ -424,6 +424,18 @@ fn a_leaf_and_a_member_do_not_share_a_name_whichever_came_first() {
 }
 
 #[test]
+fn a_saved_forward_outlasts_the_renaming_of_its_leaf_and_ends_with_the_leaf() {
+    let hub = Hub::start(&[]);
+    let cellar = hub.leaf("cellar", &[]);
+    ok(&cellar, "pub plant/cellar/t enrolled");
+    ok(&hub.machine, &format!("forward --save {} cellar:22", free_port()));
+    ok(&hub.machine, "rename cellar attic");
+    assert!(ok(&hub.machine, "forward").contains("; saved"));
+    ok(&hub.machine, "remove attic");
+    assert!(ok(&hub.machine, "forward").starts_with("no lasting forwards"));
+}
+
+#[test]
 fn a_name_under_which_members_publish_waits_for_approval() {
     let mut hub = Hub::start(&[]);
     for line in ["pub --queue plant/config/mode safe", "pub --queue plant/to/shed/do early"] {

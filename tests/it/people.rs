@@ -267,7 +267,7 @@ fn two_spellings_of_a_name_are_one_person() {
 }
 
 #[test]
-fn revoking_from_a_member_fails_while_its_room_has_the_permission() {
+fn revoking_from_a_member_warns_while_its_room_has_the_permission() {
     let mut pi = Node::called("pi", &[]);
     let laptop = admit(&mut pi, "laptop", "--private --as ada");
     pi.done("allow", &[("peer", "room family"), ("rights", "22")]);
@@ -275,8 +275,10 @@ fn revoking_from_a_member_fails_while_its_room_has_the_permission() {
         output(&pi, &format!("allow {} 22 80", laptop.peer));
         let ended = run(&pi, format!("allow --undo {} {words}", laptop.peer).trim_end());
         let names_room = ended.stderr.contains("to use 22 as a member of room family");
-        assert!(ended.code == Some(1) && names_room, "{ended:?}");
+        assert!(ended.code == Some(0) && names_room, "{ended:?}");
     }
+    let in_vain = run(&pi, &format!("allow --undo {} 22", laptop.peer));
+    assert!(in_vain.code == Some(1) && in_vain.stderr.contains("room family"), "{in_vain:?}");
     output(&pi, &format!("allow {} 80", laptop.peer));
     output(&pi, &format!("allow --undo {} 80", laptop.peer));
 }

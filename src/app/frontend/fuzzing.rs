@@ -9,7 +9,7 @@ use tinyjson::JsonValue;
 
 use super::{
     commands,
-    ctl::{cursor_file::CursorFile, escape},
+    ctl::{cursor_file::CursorFile, escape, forward::take_jump},
     json::{self, Reading, UpgradeLine},
     limits::JSON_DEPTH,
     terminal::parse::{self, ParsedLine},
@@ -26,6 +26,19 @@ use crate::{
 /// An invitation to a private room that does not exist.
 pub(crate) const INVITATION: &str = "warren:family?p&a=BH8AAAEGEAWlAycAJQgCEiEDPF04j2LHo0dyT8dxwR8xB1opkJkNIiZTqYLp0wlzmII\
     #AWswMqZ6qz3oAv0bZCI0a8Yy6ldvvgmATk4lM2kIOMCFqSADMlwY5enfIoRrWUY_tBWFvxG_";
+
+/// Reads the input as the words of `warren ssh`. Returns whether they name a jump host.
+pub(crate) fn ssh_options(input: &[u8]) -> bool {
+    let given: Vec<String> = String::from_utf8_lossy(input).split(' ').map(String::from).collect();
+    let mut words = given.clone();
+    let (_, jump) = take_jump(&mut words, 0);
+    assert_eq!(jump.is_none(), words == given);
+    jump.is_some()
+}
+
+pub(crate) fn ssh_lines() -> Vec<Vec<u8>> {
+    texts(&["-J router ada@nas.lan", "-p 22 -vJrouter nas ls -J"])
+}
 
 /// Parses chat lines, once as typed and once as piped. Asserts that each refused line gets a reason.
 pub(crate) fn chat(input: &[u8]) -> bool {

@@ -53,5 +53,5 @@ pub(crate) struct Holder {
     /// The permissions from the command line and the configuration file.
     pub(crate) configured: Vec<String>,
     /// A warning about one of the permissions.
-    pub(crate) warning: Option<&'static str>,
+    pub(crate) warning: Option<String>,
 }

@@ -15,6 +15,7 @@ use super::{
     Node,
     client::{Client, Origin, require},
     diagnosis, meeting,
+    parts::Context,
     rooms::members,
 };
 use crate::{
@@ -71,8 +72,12 @@ impl Node {
 
     /// Passes a command to its handler.
     fn carry_out(&mut self, command: Command, client: &Client) -> Result<(), Refusal> {
-        let (rooms, ref mut node) = self.split();
-        let rooms = rooms.ok_or(NO_ROOMS);
+        if let Command::Devices { .. } = command {
+            self.review_faults(Instant::now());
+        }
+        let (pairings, device_list, ref mut cx) = self.split();
+        let rooms = cx.rooms.as_mut().ok_or(NO_ROOMS);
+        let node = &mut cx.node;
         match command {
             Command::Send { room, content } => rooms?.send(room, content, client, node),
             Command::SendMessages { room, messages } => rooms?.send_batch(room, messages, client, node),
@@ -113,7 +118,7 @@ impl Node {
             Command::Connect(addr) => client.answer(node.connect(addr).map(|()| Answer::Done)?),
             Command::Disconnect(peer) => client.answer(self.disconnect(peer).map(|()| Answer::Done)?),
             Command::DisconnectNamed(name) => client.answer(self.disconnect_named(&name)?),
-            Command::Pair(request) => self.pair(request, client)?,
+            Command::Pair(request) => pairings.pair(request, client, cx)?,
             Command::Contact(command) => self.on_contact_command(command, client)?,
             Command::Remove { room: None, peer, options } => {
                 self.remove_everywhere(&peer, options, client)?
@@ -128,7 +133,9 @@ impl Node {
                 client.answer(self.add_listener(client.number, own, live, is_own_receiver))
             }
             Command::Peers => client.answer(self.peers_answer()),
-            Command::Devices { room, asks_peers } => self.list_devices(room, asks_peers, client.channel())?,
+            Command::Devices { room, asks_peers } => {
+                device_list.on_command(room, asks_peers, client.channel(), cx)?
+            }
             Command::WhoAmI => client.answer(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => client.answer(self.stats_answer()),
             Command::Status => client.answer(self.status_answer()),
@@ -164,9 +171,11 @@ impl Node {
             }
             InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
             InternalRequest::IsNewcomer(responder) if !features::ROOMS.is_built => responder.send(Ok(false)),
-            request => match self.split() {
-                (Some(rooms), mut node) => rooms.on_internal_request(request, client, &mut node),
-                (None, _) => request.refuse(NO_ROOMS),
+            request => match self.context() {
+                Context { rooms: Some(rooms), mut node } => {
+                    rooms.on_internal_request(request, client, &mut node)
+                }
+                Context { rooms: None, .. } => request.refuse(NO_ROOMS),
             },
         }
     }
@@ -327,7 +336,8 @@ impl Node {
     /// Ends the pairing and the room visits of a client that has disconnected.
     fn forget_client(&mut self, client: u32) -> Answer {
         self.api.event_bus.review_readers();
-        self.withdraw_pairing(client);
+        let (pairings, _, mut cx) = self.split();
+        pairings.withdraw(client, &mut cx);
         self.with_rooms(|rooms, node| rooms.end_visits(client, node));
         Answer::Done
     }

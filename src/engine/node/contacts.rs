@@ -69,6 +69,8 @@ enum Listing {
     Contacts,
     /// All peers and rooms that have a stored or configured permission.
     Grantees,
+    /// Those grantees that are this peer, or a room of it.
+    Including(PeerId),
 }
 
 impl Context<'_> {
@@ -76,6 +78,11 @@ impl Context<'_> {
     fn cut_off(&mut self, peer: PeerId) {
         self.tunnels.with(|tunnels| tunnels.forget(peer));
         self.rooms.cut_off(peer);
+    }
+
+    /// Removes the saved forwards to a peer that is gone for good.
+    pub(super) fn remove_forwards(&mut self, peer: PeerId) {
+        self.tunnels.with(|tunnels| tunnels.forwards().forget(peer));
     }
 }
 
@@ -193,6 +200,7 @@ impl Contacts {
         self.paired.remove(peer, Instant::now());
         self.apply(cx);
         cx.cut_off(peer);
+        cx.remove_forwards(peer);
         let holder = self.holder(Grantee::Peer(peer), cx);
         if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
     }
@@ -223,6 +231,7 @@ impl Contacts {
         removal.transfers += cx.rooms.transfer_count(&peer);
         let mut access = LeafAccess::default();
         self.revoke_leaf(peer, &mut access, cx);
+        cx.remove_forwards(peer);
         if let Some(name) = name {
             self.remove(peer, cx);
             removal.contacts.push(name);
@@ -289,6 +298,20 @@ impl Contacts {
         if !features::ROOMS.is_built {
             report_unusable_permissions(list, &cx.config.faults);
         }
+        if features::PAIRING.is_built && !features::LEAVES.is_built {
+            self.report_hub_permissions(cx.config);
+        }
+    }
+
+    /// Reports a fault while the hub of a former leaf has permissions. This build cannot tell whether the node had
+    /// left that hub's room, and the hub may be the owner's only way in.
+    fn report_hub_permissions(&self, config: &Config) {
+        let is_of_hub = |grant: &Grant| matches!(&grant.to, Grantee::Peer(peer) if self.is_only_hub(peer));
+        let has_permissions = self.paired.list().permissions.iter().any(is_of_hub)
+            && config.kept.as_ref().is_some_and(|kept| kept.named(leaf::HUB).exists());
+        let why = "this build cannot be a leaf, but 'hub' still has permissions; pair with it, or revoke them with \
+                   'warren allow --undo hub'";
+        faults!(config.faults, Kind::Configuration).set(&leaf::HUB, has_permissions.then(|| why.into()));
     }
 
     /// Names the hub of a room that this node has left, or none. Returns whether [`Self::apply`] is due.
@@ -354,7 +377,9 @@ impl Contacts {
             ContactCommand::Allow(word, permissions, duration) => {
                 self.allow(&word, &permissions, duration, cx)?
             }
-            ContactCommand::Disallow(word, permissions) => self.disallow(&word, &permissions, cx)?,
+            ContactCommand::Disallow(word, permissions) => {
+                return Ok(vec![self.disallow(&word, &permissions, cx)?]);
+            }
         };
         Ok(vec![self.holder(grantee, cx)])
     }
@@ -397,7 +422,7 @@ impl Contacts {
         word: &str,
         permissions: &[Permission],
         cx: &mut Context<'_>,
-    ) -> Result<Grantee, Refusal> {
+    ) -> Result<Holder, Refusal> {
         // The word may also be the name of a device that was removed from a roster.
         let removed = cx.rooms.removed_device(word);
         let grantee = match self.resolve_grantee(word, cx) {
@@ -409,7 +434,7 @@ impl Contacts {
         };
         if let Some(&missing) = permissions.iter().find(|permission| !is_granted(permission)) {
             let has_expired = self.paired.list().expired.contains(&(grantee.clone(), missing));
-            let remaining = self.remaining_permissions(word, &grantee, &|kept| overlap(kept, missing), cx);
+            let remaining = self.remaining_permissions(word, &grantee, &|kept, _| overlap(kept, missing), cx);
             let why = if has_expired {
                 format!("the permission '{missing}' of '{word}' has expired already")
             } else if remaining.is_some() {
@@ -430,9 +455,14 @@ impl Contacts {
             permissions.is_empty()
                 || permissions.iter().any(|revoked| overlap(kept, *revoked) && !is_narrower(kept, *revoked))
         };
-        match self.remaining_permissions(word, &grantee, &defeats, cx) {
-            Some(remaining) => Err(Refusal::Contact(format!("revoked, but {remaining}"))),
-            None => Ok(grantee),
+        let warning = self.remaining_permissions(word, &grantee, &|kept, _| defeats(kept), cx);
+        // What a room's members may use is a separate decision, and so only worth a warning.
+        let is_own = |kept, to: &Grantee| *to == grantee && defeats(kept);
+        match warning.map(|remaining| format!("revoked, but {remaining}")) {
+            Some(why) if self.remaining_permissions(word, &grantee, &is_own, cx).is_some() => {
+                Err(Refusal::Contact(why))
+            }
+            warning => Ok(Holder { warning, ..self.holder(grantee, cx) }),
         }
     }
 
@@ -442,7 +472,7 @@ impl Contacts {
         &self,
         word: &str,
         grantee: &Grantee,
-        is_relevant: &dyn Fn(Permission) -> bool,
+        is_relevant: &dyn Fn(Permission, &Grantee) -> bool,
         cx: &Context<'_>,
     ) -> Option<String> {
         let mut sentences = Vec::new();
@@ -458,7 +488,9 @@ impl Contacts {
                 (holder.permissions, "another permission", "revoke that, and grant only what is needed"),
                 (holder.configured, "the configuration", "take that out of it, and run 'warren reload'"),
             ] {
-                words.retain(|permission| permission.parse().is_ok_and(is_relevant));
+                words.retain(|permission| {
+                    permission.parse().is_ok_and(|kept| is_relevant(kept, &holder.grantee))
+                });
                 if !words.is_empty() {
                     let words = words.join(", ");
                     sentences
@@ -495,9 +527,9 @@ impl Contacts {
         self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
     }
 
-    /// Describes the peers and rooms whose permissions apply at present.
-    pub(super) fn grantees(&self, cx: &Context<'_>) -> Vec<Holder> {
-        let mut holders = self.holders(Listing::Grantees, cx);
+    /// Describes the peers and rooms whose permissions apply at present, or only those that include a `peer`.
+    pub(super) fn grantees(&self, peer: Option<PeerId>, cx: &Context<'_>) -> Vec<Holder> {
+        let mut holders = self.holders(peer.map_or(Listing::Grantees, Listing::Including), cx);
         holders.retain(|holder| Some(&holder.grantee) != self.absent_hub.map(Grantee::Peer).as_ref());
         holders
     }
@@ -507,11 +539,15 @@ impl Contacts {
         let list = self.paired.list();
         let mut holders = Vec::<Holder>::new();
         let mut add = |grantee: &Grantee| {
-            if holders.iter().all(|holder| holder.grantee != *grantee) {
+            let is_wanted = match listing {
+                Listing::Including(peer) => cx.rooms.members().includes(grantee, &peer),
+                Listing::Contacts | Listing::Grantees => true,
+            };
+            if is_wanted && holders.iter().all(|holder| holder.grantee != *grantee) {
                 holders.push(self.holder(grantee.clone(), cx));
             }
         };
-        if matches!(listing, Listing::Grantees) {
+        if !matches!(listing, Listing::Contacts) {
             for grant in &list.permissions {
                 add(&grant.to);
             }

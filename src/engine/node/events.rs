@@ -26,7 +26,6 @@ use crate::{
     base::{
         features, logs,
         metrics::{DialOutcome, Metrics},
-        model::Room,
     },
     engine::{
         api::Event,
@@ -351,17 +350,6 @@ impl Node {
             // The relay may just have announced its QUIC address.
             self.parts().ask_peers_for_stun();
         }
-    }
-
-    /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
-    /// pairing.
-    pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
-        if let Some(pairing) = self.pairing.get_mut() {
-            for (peer, _) in &peers {
-                pairing.add_possible_host(*peer, Some(name), now);
-            }
-        }
-        self.connections.on_found(name, peers, members(&self.rooms), &mut self.swarm, now);
     }
 
     pub(super) fn on_connection_event(&mut self, event: peering::Event, now: Instant) {

@@ -1,9 +1,19 @@
-//! Fuzz targets and seed inputs, used by `tests/fuzz`, for the files that store the user's choices.
+//! Fuzz targets and seed inputs, used by `tests/fuzz`, for the files that store the user's choices, and for the
+//! lists of permissions that peers send.
 
-use super::{paired_rooms::PairedRooms, remembered::Remembered};
+use prost::Message;
+
+use super::{
+    device_list::{PermissionList, read_list},
+    paired_rooms::PairedRooms,
+    remembered::Remembered,
+};
 use crate::{
     base::model::limits,
-    engine::settings::{Kept, contacts::ContactList},
+    engine::{
+        api::devices::Granted,
+        settings::{Kept, contacts::ContactList},
+    },
     net::fuzzing::{round_trip, texts, with_file},
 };
 
@@ -42,4 +52,16 @@ pub(crate) fn room_files() -> Vec<Vec<u8>> {
         "warren remembered 1\nmainline on\nnick Ada L.\nroom den\ninviter den PEER\n",
         "warren paired rooms 1\nfamily\n",
     ])
+}
+
+/// Reads the input as a peer's list of permissions. Returns whether it has any.
+pub(crate) fn permissions(mut input: &[u8]) -> bool {
+    smol::block_on(read_list(&mut input)).is_some_and(|list| !list.is_empty())
+}
+
+/// Returns the seed inputs for [`permissions`].
+pub(crate) fn permission_lists() -> Vec<Vec<u8>> {
+    let granted = |word: &str| Granted { permission: word.into(), seconds_left: Some(60) };
+    let permissions = ["22", "192.168.1.0/24", "files"].map(granted).into();
+    vec![PermissionList { permissions }.encode_length_delimited_to_vec()]
 }

@@ -1,14 +1,25 @@
-//! Tracks the addresses that the node should listen on, and schedules the retries.
+//! Listens on the configured addresses, and schedules the retries.
 //!
 //! An address that does not work is retried until it does: the machine may get it later by DHCP or PPPoE, or
-//! another program may still use the port. An address that the machine loses is retried too. This module does
-//! no I/O, and takes the time as an argument.
+//! another program may still use the port. An address that the machine loses is retried too.
 
 use std::time::{Duration, Instant};
 
-use libp2p::{Multiaddr, core::transport::ListenerId};
+use libp2p::{Multiaddr, Swarm, core::transport::ListenerId};
 
-use crate::{base::backoff::Backoff, engine::limits, net::scope};
+use super::{StartFault, behaviour::Behaviour, browsers::Browsers};
+use crate::{
+    base::{
+        backoff::Backoff,
+        faults::{FaultList, Kind, faults},
+        logs,
+    },
+    engine::{limits, settings::Config},
+    net::{
+        connections::dial_error::{detail, is_missing_family, is_permanent},
+        scope,
+    },
+};
 
 /// The delays between attempts to listen on an address.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
@@ -45,6 +56,58 @@ impl Listening {
         Listening(addrs.iter().map(entry).collect())
     }
 
+    /// Starts listening. Only a permanent error fails the start; others are retried.
+    pub(super) fn begin(
+        &mut self,
+        config: &Config,
+        swarm: &mut Swarm<Behaviour>,
+        browsers: &Browsers,
+        faults: &FaultList,
+    ) -> Result<(), StartFault> {
+        let now = Instant::now();
+        for (index, addr) in self.due(now) {
+            // If the usual port is in use, fall back to any free port.
+            let at_usual_port = browsers.at_usual_port(&addr).and_then(|addr| swarm.listen_on(addr).ok());
+            let result = match at_usual_port {
+                Some(listener) => Ok(listener),
+                None => swarm.listen_on(addr.clone()),
+            };
+            let is_one_of_defaults = !config.is_listen_named && config.listen.len() > 1;
+            match result {
+                Ok(listener) => self.on_listening(index, listener),
+                // A machine without IPv6 causes no warning, unless the address was set explicitly.
+                Err(e) if is_one_of_defaults && is_missing_family(&e) => {
+                    logs::info!("not listening on {addr}: {}", detail(&e));
+                    self.omit(index);
+                }
+                Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
+                Err(e) => self.report_failure(index, detail(&e), faults, now),
+            }
+        }
+        Ok(())
+    }
+
+    /// Retries the addresses on which the node does not listen yet, or no longer listens.
+    pub(super) fn poll(&mut self, swarm: &mut Swarm<Behaviour>, faults: &FaultList, now: Instant) {
+        for (index, addr) in self.due(now) {
+            match swarm.listen_on(addr.clone()) {
+                Ok(listener) => {
+                    self.on_listening(index, listener);
+                    faults!(faults, Kind::NotListening).end(&addr);
+                }
+                Err(e) => self.report_failure(index, detail(&e), faults, now),
+            }
+        }
+    }
+
+    fn report_failure(&mut self, index: usize, why: String, faults: &FaultList, now: Instant) {
+        if self.on_failure(index, why.clone(), now) {
+            let addr = &self.0[index].addr;
+            let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
+            faults!(faults, Kind::NotListening).begin(addr, message);
+        }
+    }
+
     /// Whether only this machine can reach the node.
     pub(super) fn is_loopback(&self) -> bool {
         let is_loopback = |entry: &ListenAddr| scope::ip_of(&entry.addr).is_some_and(|ip| ip.is_loopback());
@@ -61,13 +124,13 @@ impl Listening {
 
     /// Returns the addresses to try now, each with its index. For each, the caller has to call
     /// [`Self::on_listening`], [`Self::on_failure`] or [`Self::omit`].
-    pub(super) fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
+    fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
         let is_due = |entry: &ListenAddr| matches!(entry.state, ListenState::Waiting(due) if due <= now);
         let all = self.0.iter().enumerate().filter(|(_, entry)| is_due(entry));
         all.map(|(index, entry)| (index, entry.addr.clone())).collect()
     }
 
-    pub(super) fn on_listening(&mut self, index: usize, listener: ListenerId) {
+    fn on_listening(&mut self, index: usize, listener: ListenerId) {
         let entry = &mut self.0[index];
         entry.state = ListenState::Listening(listener);
         entry.error = None;
@@ -75,7 +138,7 @@ impl Listening {
     }
 
     /// Schedules the next attempt. Returns whether the error differs from that of the previous attempt.
-    pub(super) fn on_failure(&mut self, index: usize, error: String, now: Instant) -> bool {
+    fn on_failure(&mut self, index: usize, error: String, now: Instant) -> bool {
         let entry = &mut self.0[index];
         entry.state = ListenState::Waiting(now + RETRY.advance(&mut entry.delay));
         let is_new = entry.error.as_ref() != Some(&error);
@@ -89,7 +152,7 @@ impl Listening {
     }
 
     /// Gives up on an address.
-    pub(super) fn omit(&mut self, index: usize) {
+    fn omit(&mut self, index: usize) {
         self.0[index].state = ListenState::Omitted;
     }
 

@@ -14,23 +14,24 @@ use libp2p::{Multiaddr, PeerId};
 
 use self::greeting::Greeting;
 use super::{
-    Node,
     choice::Choices,
     client::{Client, require},
     connectivity::Connectivity,
+    parts::{Context, Parts, members},
 };
 use crate::{
     base::{
-        features, files, logs,
+        features::{self, Optional},
+        files, logs,
         model::{Invitation, Room, invitation::terms::InvitationId},
     },
     engine::{
-        api::{Answer, Event, PairOutcome, PairRequest, Refusal, directions::Directions},
+        api::{Answer, Event, EventBus, PairOutcome, PairRequest, Refusal, directions::Directions},
         meeting::Meeting,
-        pairing::{self, OpenPairing, Partner},
+        pairing::{self, OpenPairing, Pairing, Partner},
         settings::{Config, MainlineConfig},
     },
-    net::scope,
+    net::{protocols::Streams, scope},
 };
 
 /// The invitation to a private room that one end of a pairing gives the other, if it gives one.
@@ -43,27 +44,67 @@ pub(super) struct PairedInvitation {
     pub(super) founded: Option<Room>,
 }
 
-impl Node {
+/// The open pairings. It is empty in a build without pairing.
+pub(super) struct Pairings {
+    pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
+}
+
+impl Pairings {
+    pub(super) fn new(local: PeerId, streams: &Streams) -> Self {
+        Pairings { pairing: Optional::new(|| Pairing::new(local, streams)) }
+    }
+
+    pub(super) fn protocol(&self) -> Option<&Pairing> {
+        self.pairing.get()
+    }
+
+    pub(super) fn next(&mut self) -> impl Future<Output = pairing::Event> {
+        self.pairing.next(Pairing::next)
+    }
+
+    /// Handles the peers that a DHT has found under a name, which is a meeting point or a room.
+    pub(super) fn on_providers(
+        &mut self,
+        name: &Room,
+        peers: Vec<(PeerId, Vec<Multiaddr>)>,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(pairing) = self.pairing.get_mut() {
+            for (peer, _) in &peers {
+                pairing.add_possible_host(*peer, Some(name), now);
+            }
+        }
+        cx.node.connections.on_found(name, peers, members(&cx.rooms), cx.node.swarm, now);
+    }
+
     /// Opens a pairing in place of the client's current one. Without a `request`, it only closes the current
     /// one. If the request has a room, the answer waits until the file of private rooms is stored.
-    pub(super) fn pair(&mut self, request: Option<Box<PairRequest>>, client: &Client) -> Result<(), Refusal> {
+    pub(super) fn pair(
+        &mut self,
+        request: Option<Box<PairRequest>>,
+        client: &Client,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
         require(features::PAIRING)?;
         let has_room = request.as_ref().is_some_and(|request| request.room.is_some());
         let answer = match request {
-            Some(request) => self.open_pairing(*request, client.number)?,
-            None if self.withdraw_pairing(client.number) => Answer::Done,
+            Some(request) => self.open(*request, client.number, cx)?,
+            None if self.withdraw(client.number, cx) => Answer::Done,
             None => return Err(Refusal::Contact("no pairing is open".into())),
         };
-        match self.rooms.get_mut() {
-            Some(rooms) if has_room => rooms.answer_when_keys_stored(answer, client),
+        match &mut cx.rooms {
+            Some(rooms) if features::ROOMS.is_built && has_room => {
+                rooms.answer_when_keys_stored(answer, client)
+            }
             _ => client.answer(answer),
         }
         Ok(())
     }
 
     /// Closes a client's pairing, and returns whether the client had one.
-    pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
-        let was_open = self.close_pairing(&|open| open.client == client).is_some();
+    pub(super) fn withdraw(&mut self, client: u32, cx: &mut Context<'_>) -> bool {
+        let was_open = self.close(&|open| open.client == client, cx).is_some();
         if was_open {
             logs::info!("a pairing is withdrawn");
         }
@@ -71,64 +112,65 @@ impl Node {
     }
 
     /// Closes the first pairing for which `predicate` holds, and revokes its invitation if that is unused.
-    fn close_pairing(&mut self, predicate: &dyn Fn(&OpenPairing) -> bool) -> Option<OpenPairing> {
+    fn close(
+        &mut self,
+        predicate: &dyn Fn(&OpenPairing) -> bool,
+        cx: &mut Context<'_>,
+    ) -> Option<OpenPairing> {
         let open = self.pairing.get_mut()?.close(predicate)?;
-        self.dht.on_left(&open.meeting_point);
+        cx.node.dht.on_left(&open.meeting_point);
         if let Some((room, id)) = open.request.room.as_ref().zip(open.unused_invitation) {
-            self.rooms.with(|rooms| rooms.revoke_unused_invitation(room, id));
+            cx.with_rooms(|rooms, _| rooms.revoke_unused_invitation(room, id));
         }
         Some(open)
     }
 
     /// Closes the expired pairings, and lets a guest ask the peers that may be the host.
-    pub(super) fn poll_pairing(&mut self, now: Instant) {
+    pub(super) fn poll(&mut self, now: Instant, cx: &mut Context<'_>) {
         if !features::PAIRING.is_built {
             return;
         }
-        while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
-            // The outcome of a pairing whose ends have met is reported by `on_pairing`.
+        while let Some(open) = self.close(&|open| open.has_expired(now), cx) {
+            // The outcome of a pairing whose ends have met is reported by `on_event`.
             if open.has_met() {
                 continue;
             }
             let message = expiry_message(&open, now);
-            self.report_outcome(PairOutcome {
-                number: open.number,
-                contact: None,
-                room: None,
-                is_incomplete: false,
-                message,
-            });
+            report_outcome(
+                &cx.node.api.event_bus,
+                PairOutcome { number: open.number, contact: None, room: None, is_incomplete: false, message },
+            );
         }
         if let Some(pairing) = self.pairing.get_mut()
             && pairing.is_seeking()
         {
-            for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
+            for peer in cx.node.connections.table.peers.keys().chain(cx.node.connections.lan_peers()) {
                 pairing.add_possible_host(*peer, None, now);
             }
             pairing.poll(now);
         }
-        self.ask_servers(now);
+        self.ask_servers(now, &cx.node);
     }
 
     /// In a build without Kademlia, looks for the other end at the connected bootstrap peers and relays.
-    fn ask_servers(&mut self, now: Instant) {
+    fn ask_servers(&mut self, now: Instant, node: &Parts<'_>) {
         let Some(pairing) = self.pairing.get_mut() else { return };
         if features::KAD.is_built || pairing.servers_due().is_none_or(|due| now < due) {
             return;
         }
-        let reservations = self.swarm.behaviour().relay_client.reservations();
+        let reservations = node.swarm.behaviour().relay_client.reservations();
         let is_server = |peer: &PeerId| {
-            self.reloads.config().dht.is_some()
-                && (self.connections.bootstraps.has(peer) || reservations.held().any(|relay| relay == *peer))
+            node.config.dht.is_some()
+                && (node.connections.bootstraps.has(peer) || reservations.held().any(|relay| relay == *peer))
         };
-        let servers: Vec<PeerId> = self.connections.table.peers.keys().copied().filter(is_server).collect();
-        let circuits = self.swarm.listeners().filter(|addr| scope::is_circuit(addr));
-        let own_addrs: Vec<Multiaddr> = self.swarm.external_addresses().chain(circuits).cloned().collect();
-        pairing.ask_servers(&servers, &own_addrs, self.connections.book.networks(), now);
+        let servers: Vec<PeerId> = node.connections.table.peers.keys().copied().filter(is_server).collect();
+        let circuits = node.swarm.listeners().filter(|addr| scope::is_circuit(addr));
+        let own_addrs: Vec<Multiaddr> = node.swarm.external_addresses().chain(circuits).cloned().collect();
+        pairing.ask_servers(&servers, &own_addrs, node.connections.book.networks(), now);
     }
 
     /// Does the work that an event of the pairing protocol asks for.
-    pub(super) fn on_pairing(&mut self, event: pairing::Event) {
+    pub(super) fn on_event(&mut self, event: pairing::Event, cx: &mut Context<'_>) {
         if !features::PAIRING.is_built {
             return;
         }
@@ -141,36 +183,30 @@ impl Node {
                     is_incomplete: false,
                     message: String::new(),
                 };
-                if let Err(refusal) = self.add_partner(&request, &partner, &mut outcome) {
+                if let Err(refusal) = self.add_partner(&request, &partner, &mut outcome, cx) {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
                 // The pending writes of the files that this pairing has changed.
-                let mut writes = vec![self.contacts.stored().file().written()];
+                let mut writes = vec![cx.node.contacts.stored().file().written()];
                 if outcome.room.is_some() {
-                    self.rooms.with(|rooms| writes.extend(rooms.keys_written()));
-                    writes.extend(self.choices.paired_rooms_written());
+                    cx.with_rooms(|rooms, _| writes.extend(rooms.keys_written()));
+                    writes.extend(cx.node.choices.paired_rooms_written());
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, writes, outcome));
             }
             pairing::Event::Ended(outcome) => {
-                self.close_pairing(&|open| open.number == outcome.number);
-                self.report_outcome(outcome);
+                self.close(&|open| open.number == outcome.number, cx);
+                report_outcome(&cx.node.api.event_bus, outcome);
             }
-            pairing::Event::Found(point, peers) => self.on_providers(&point, peers, Instant::now()),
+            pairing::Event::Found(point, peers) => self.on_providers(&point, peers, Instant::now(), cx),
             pairing::Event::Changed => {}
         }
     }
 
-    /// Reports the outcome of a pairing to the log and the frontends.
-    fn report_outcome(&mut self, outcome: PairOutcome) {
-        logs::access(format_args!("{}", outcome.message.replace('\n', "; ")));
-        self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
-    }
-
     /// Opens a pairing for a client. A request without a code makes this node the host, with a new code. If
     /// the request has a room, the other end gets an invitation to it.
-    fn open_pairing(&mut self, request: PairRequest, client: u32) -> Result<Answer, Refusal> {
+    fn open(&mut self, request: PairRequest, client: u32, cx: &mut Context<'_>) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
         let new_code = if request.code.is_none() { pairing::new_code() } else { None };
         let code =
@@ -182,30 +218,30 @@ impl Node {
         }
         if let Some(name) = &request.name {
             // The name may belong to a contact already, since the same peer may pair again.
-            let stored = self.contacts.stored();
+            let stored = cx.node.contacts.stored();
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
-        let name = own_name(&self.choices);
+        let name = own_name(cx.node.choices);
         let mut invited = PairedInvitation::default();
         if let Some(room) = &request.room {
             let is_host = new_code.is_some();
             let guest = request.roster_name.as_ref();
             let result =
-                self.with_rooms(|rooms, node| rooms.invite_by_pairing(room, guest, is_host, client, node));
+                cx.with_rooms(|rooms, node| rooms.invite_by_pairing(room, guest, is_host, client, node));
             invited = result.ok_or(Refusal::NotBuilt(features::ROOMS.noun))??;
         }
         let PairedInvitation { invitation, id: unused_invitation, founded } = invited;
         let greeting = Greeting::compose(&name, &request.permissions, invitation.as_ref());
         let wait = request.wait;
-        self.withdraw_pairing(client);
+        self.withdraw(client, cx);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
         let open = pairing.open(&code, request, greeting, client);
         open.unused_invitation = unused_invitation;
         // The DHT looks for the other end as for the members of a room, with the meeting point as its name.
-        self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
+        cx.node.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         let number = open.number;
         let options = if new_code.is_some() {
-            directions(&self.connectivity(), &self.meeting, self.reloads.config())
+            directions(&cx.node.connectivity(), cx.node.meeting, cx.node.config)
         } else {
             Vec::new()
         };
@@ -221,6 +257,7 @@ impl Node {
         request: &PairRequest,
         Partner { peer, secret, greeting, has_refused, .. }: &Partner,
         outcome: &mut PairOutcome,
+        cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         if *has_refused {
             return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
@@ -234,13 +271,13 @@ impl Node {
             )));
         }
         let name =
-            request.name.clone().unwrap_or_else(|| self.contacts.stored().choose_unused_name(&nick, peer));
-        self.contacts.add(name.clone(), *peer, *secret)?;
+            request.name.clone().unwrap_or_else(|| cx.node.contacts.stored().choose_unused_name(&nick, peer));
+        cx.node.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");
         // This includes the permissions of an earlier pairing, and those that the configuration gives to this
         // name.
-        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &request.permissions, cx))?;
+        let holder = cx.with_contacts(|contacts, cx| contacts.grant(*peer, &request.permissions, cx))?;
         let warning = holder.warning;
         let mut granted_here = holder.permissions.into_iter().chain(holder.configured);
         outcome.message += &format!("what {name} may use here: {}", format_permissions(&mut granted_here));
@@ -253,8 +290,9 @@ impl Node {
         if let Some(warning) = warning {
             outcome.message += &format!("\n{warning}");
         }
-        if let Some(room) = &request.room
-            && let Some(rooms) = self.rooms.get_mut()
+        if features::ROOMS.is_built
+            && let Some(room) = &request.room
+            && let Some(rooms) = &mut cx.rooms
         {
             let number = outcome.number;
             rooms.on_guest_paired(room, *peer, || self.pairing.get_mut()?.take_used_invitation(number));
@@ -263,7 +301,7 @@ impl Node {
         }
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
-            let accepted = self.with_rooms(|rooms, node| rooms.accept_paired(invitation, node));
+            let accepted = cx.with_rooms(|rooms, node| rooms.accept_paired(invitation, node));
             let room = accepted.ok_or(Refusal::NotBuilt(features::ROOMS.noun))??;
             outcome.message += &format!("you are admitted to the private room {room}");
             outcome.room = Some(room);
@@ -275,6 +313,12 @@ impl Node {
         }
         Ok(())
     }
+}
+
+/// Reports the outcome of a pairing to the log and the frontends.
+fn report_outcome(event_bus: &EventBus, outcome: PairOutcome) {
+    logs::access(format_args!("{}", outcome.message.replace('\n', "; ")));
+    event_bus.emit(Event::Pairing(Box::new(outcome)));
 }
 
 /// Explains to the user why a pairing has expired.

@@ -12,7 +12,7 @@ use futures::channel::oneshot::Receiver;
 use smol::future;
 
 use self::executable::Executable;
-use super::{Node, contacts::apply_access_lists, settings, without_self};
+use super::{Node, contacts::apply_access_lists, parts::Context, settings, without_self};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -223,9 +223,11 @@ impl Node {
             self.on_listeners_changed(now);
         }
         if self.reloads.config().bootstrap != new.bootstrap {
-            match self.split() {
-                (Some(rooms), mut node) => rooms.set_bootstrap(&new.bootstrap, now, &mut node),
-                (None, node) => node
+            match self.context() {
+                Context { rooms: Some(rooms), mut node } => {
+                    rooms.set_bootstrap(&new.bootstrap, now, &mut node)
+                }
+                Context { rooms: None, node } => node
                     .connections
                     .set_bootstrap(without_self(&new.bootstrap, *node.swarm.local_peer_id()), now),
             }

@@ -66,7 +66,7 @@ pub(super) type OptionalRooms = Optional<Box<RoomServices>, { features::ROOMS.is
 /// Returns the answers to the questions that other subsystems have about rooms.
 #[inline(always)]
 pub(super) fn members(rooms: &OptionalRooms) -> &dyn RoomMembers {
-    rooms.get().map_or(&NoRooms, |services| &services.rooms)
+    rooms.get().map_or(&NoRooms, |services| services.members())
 }
 
 /// Owns the rooms and the subsystems that stand on them, and connects them to the [`Parts`] of the node.
@@ -91,6 +91,11 @@ pub(super) struct RoomServices {
 }
 
 impl RoomServices {
+    #[inline(always)]
+    pub(super) fn members(&self) -> &dyn RoomMembers {
+        &self.rooms
+    }
+
     /// Opens the state files, and tells `handle` how large a payload may be.
     pub(super) fn open(
         config: &Config,

@@ -13,7 +13,7 @@ use smol::future;
 use super::{
     Node,
     behaviour::BehaviourEvent,
-    device_list::{self, PermissionQueries},
+    device_list,
     pings::{Ping, Pings},
     reload, rooms,
     throttling::{self, Throttling},
@@ -157,15 +157,12 @@ impl Node {
                         .map(|(caller, stream)| LoopEvent::Tunnel(caller, stream))
                 ),
             ),
-            (Account::Node, pin!(self.pairing.next(Pairing::next).map(LoopEvent::Pairing))),
+            (Account::Node, pin!(self.pairings.next().map(LoopEvent::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(LoopEvent::Meeting))),
             (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| LoopEvent::Timer))),
             (Account::Rooms, pin!(of_rooms(leaves))),
             // These four come late, because strangers can keep them busy.
-            (
-                Account::Node,
-                pin!(self.permission_queries.next(PermissionQueries::next).map(LoopEvent::PermissionQuery)),
-            ),
+            (Account::Node, pin!(self.device_list.next().map(LoopEvent::PermissionQuery))),
             (Account::Node, pin!(self.throttling.next(Throttling::next).map(LoopEvent::Throttling))),
             (Account::Discovery, pin!(service.map(LoopEvent::Service))),
             (Account::Discovery, pin!(self.dht.next().map(LoopEvent::Dht))),
@@ -206,7 +203,7 @@ impl Node {
             self.meeting.next_timeout(),
             self.contacts.next_timeout(),
             self.api.review.next_timeout(&self.api.faults),
-            self.pairing.get().and_then(Pairing::next_timeout),
+            self.pairings.protocol().and_then(Pairing::next_timeout),
         ];
         all.into_iter().flatten().min()
     }

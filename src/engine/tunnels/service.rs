@@ -287,10 +287,8 @@ impl Tunnels {
         }
     }
 
-    /// Closes the tunnels to and from a peer, removes the saved forwards to it, and revokes the permissions that
-    /// frontends have given to it.
+    /// Closes the tunnels to and from a peer, and revokes the permissions that frontends have given to it.
     pub(crate) fn forget(&mut self, peer: PeerId) {
-        self.forwards.forget(peer);
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {
             served.from.retain(|grantee| *grantee != Grantee::Peer(peer));

@@ -236,7 +236,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
 
 /// Removes `-J PEER` from the options of ssh that begin at `words[at]`. Returns the index of the word after
 /// those options, and the peer.
-fn take_jump(words: &mut Vec<String>, mut at: usize) -> (usize, Option<String>) {
+pub(crate) fn take_jump(words: &mut Vec<String>, mut at: usize) -> (usize, Option<String>) {
     let mut jump = None;
     while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
         // The letter may follow switches, as in `-vJ`. It is no option in the value of another one.

@@ -14,8 +14,8 @@ use crate::{
 /// Adds the holders of permissions to an answer, and a note if there is a warning about a permission.
 pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {
     let ok = ok.array("peers", holders.iter().map(holder));
-    match holders.iter().find_map(|holder| holder.warning) {
-        Some(warning) if features::EXEC.is_built => ok.array("notes", std::iter::once(string(warning))),
+    match holders.iter().find_map(|holder| holder.warning.as_deref()) {
+        Some(warning) if features::ROOMS.is_built => ok.array("notes", std::iter::once(string(warning))),
         _ => ok,
     }
 }

@@ -68,7 +68,7 @@ impl ContactHooks for RoomServices {
         if features::EXEC.is_built
             && holder.permissions.iter().chain(&holder.configured).any(|permission| permission == "exec")
         {
-            holder.warning = self.boards.get().map(Boards::warning);
+            holder.warning = self.boards.get().map(|boards| boards.warning().into());
         }
         if features::PRIVATE.is_built
             && let Grantee::Peer(peer) = &holder.grantee

@@ -479,7 +479,10 @@ impl RoomServices {
     fn revoke_access(&mut self, removed: &[PeerId], node: &mut Parts<'_>) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
-            node.with_contacts(self, |contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
+            node.with_contacts(self, |contacts, cx| {
+                contacts.revoke_leaf(peer, &mut access, cx);
+                cx.remove_forwards(peer);
+            });
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.expire_messages_to(&|recipient| *recipient == peer, &directory));
             access
