@@ -16,6 +16,7 @@ mod commands;
 mod connectivity;
 mod contact_hooks;
 mod contacts;
+mod context;
 mod device_list;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
@@ -64,12 +65,13 @@ use self::{
     choice::Choices,
     connectivity::Connectivity,
     contacts::Contacts,
+    context::Context,
     device_list::DeviceList,
     dht::Dht,
     exposure::Exposure,
     listening::Listening,
     pairing::Pairings,
-    parts::{Context, Parts},
+    parts::Parts,
     pings::Pings,
     relaying::Relaying,
     reload::Reloads,

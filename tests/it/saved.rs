@@ -192,8 +192,9 @@ fn endless_input_is_refused_with_its_limit_in_the_memory_of_a_router() {
     ] {
         let (warren, mut shell) = (warren(&dir), Command::new("sh"));
         shell.env_clear().envs(warren.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        // The limit is on data, since the code of a development build alone would fill a router.
         shell
-            .args(["-c", &format!("ulimit -v 65536 && exec \"$0\" {words} </dev/zero")])
+            .args(["-c", &format!("ulimit -d 27648 && exec \"$0\" {words} </dev/zero")])
             .arg(warren.get_program());
         let Ended { code, stderr, .. } = finish_command(&dir, shell);
         assert!(

@@ -135,7 +135,9 @@ fn a_leaf_lists_itself_and_its_hub() {
         let version = version(world, leaf);
         let expected = [
             format!("attic leaf this node - {version} backlog 0"),
-            format!("hub member online direct {version} -"),
+            format!(
+                "hub member online direct {version} - may use here: nothing; this node may use there: nothing"
+            ),
         ];
         assert_eq!(printed(world, leaf, &[]), expected);
 

@@ -14,15 +14,15 @@ use libp2p::PeerId;
 use super::{
     Node,
     client::{Client, Origin, require},
+    context::Context,
     diagnosis, meeting,
-    parts::Context,
     rooms::members,
 };
 use crate::{
     base::{
         accounts::Account,
         features,
-        model::{Nick, PeerName},
+        model::{Nick, PeerName, Room},
     },
     engine::{
         api::{
@@ -72,10 +72,7 @@ impl Node {
 
     /// Passes a command to its handler.
     fn carry_out(&mut self, command: Command, client: &Client) -> Result<(), Refusal> {
-        if let Command::Devices { .. } = command {
-            self.review_faults(Instant::now());
-        }
-        let (pairings, device_list, ref mut cx) = self.split();
+        let (pairings, _, ref mut cx) = self.split();
         let rooms = cx.rooms.as_mut().ok_or(NO_ROOMS);
         let node = &mut cx.node;
         match command {
@@ -133,9 +130,7 @@ impl Node {
                 client.answer(self.add_listener(client.number, own, live, is_own_receiver))
             }
             Command::Peers => client.answer(self.peers_answer()),
-            Command::Devices { room, asks_peers } => {
-                device_list.on_command(room, asks_peers, client.channel(), cx)?
-            }
+            Command::Devices { room, asks_peers } => self.list_devices(room, asks_peers, client)?,
             Command::WhoAmI => client.answer(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => client.answer(self.stats_answer()),
             Command::Status => client.answer(self.status_answer()),
@@ -350,6 +345,12 @@ impl Node {
             Vec::new()
         };
         Answer::Peers { peers, traffic }
+    }
+
+    fn list_devices(&mut self, room: Option<Room>, asks_peers: bool, client: &Client) -> Result<(), Refusal> {
+        self.review_faults(Instant::now());
+        let (_, device_list, mut cx) = self.split();
+        device_list.on_command(room, asks_peers, client.channel(), &mut cx)
     }
 
     /// Returns the total traffic. Only the web page needs it, so it is zero in a build without the page.

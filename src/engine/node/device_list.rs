@@ -9,7 +9,7 @@ use std::{future::poll_fn, task::Poll, time::Duration};
 use futures::{AsyncRead, AsyncReadExt, FutureExt, future::BoxFuture};
 use libp2p::{PeerId, StreamProtocol};
 
-use super::parts::{Context, members};
+use super::context::{Context, members};
 use crate::{
     base::{
         features::{self, Optional},

@@ -17,13 +17,15 @@ use super::{
     choice::Choices,
     client::{Client, require},
     connectivity::Connectivity,
-    parts::{Context, Parts, members},
+    context::{Context, members},
+    parts::Parts,
+    rooms::PairedInvitation,
 };
 use crate::{
     base::{
         features::{self, Optional},
         files, logs,
-        model::{Invitation, Room, invitation::terms::InvitationId},
+        model::Room,
     },
     engine::{
         api::{Answer, Event, EventBus, PairOutcome, PairRequest, Refusal, directions::Directions},
@@ -33,16 +35,6 @@ use crate::{
     },
     net::{protocols::Streams, scope},
 };
-
-/// The invitation to a private room that one end of a pairing gives the other, if it gives one.
-#[derive(Default)]
-pub(super) struct PairedInvitation {
-    pub(super) invitation: Option<Invitation>,
-    /// The ID by which the invitation is revoked if the pairing ends without using it.
-    pub(super) id: Option<InvitationId>,
-    /// The room, if it was created for the pairing.
-    pub(super) founded: Option<Room>,
-}
 
 /// The open pairings. It is empty in a build without pairing.
 pub(super) struct Pairings {

@@ -8,11 +8,10 @@ use super::{
     browsers::Browsers,
     choice::Choices,
     connectivity::Connectivity,
-    contact_hooks::{ContactHooks, NoRooms},
+    contact_hooks::ContactHooks,
     contacts::{self, Contacts},
     dht::Dht,
     exposure::Exposure,
-    rooms::RoomServices,
 };
 use crate::{
     base::features::{self, Optional},
@@ -20,7 +19,6 @@ use crate::{
         api::Refusal,
         meeting::Meeting,
         peering::Connections,
-        room_members::RoomMembers,
         settings::{self, Config, Grantee},
         tunnels::Tunnels,
     },
@@ -95,48 +93,5 @@ impl Parts<'_> {
         });
         let by_name = connections.table.quic_by_name(is_stun_server);
         traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(announced).chain(&by_name));
-    }
-}
-
-/// The [`Parts`] together with the rooms, for the subsystems that stand above both.
-pub(super) struct Context<'a> {
-    /// `None` in a build without rooms.
-    pub(super) rooms: Option<&'a mut RoomServices>,
-    pub(super) node: Parts<'a>,
-}
-
-impl Context<'_> {
-    /// Runs an operation of the rooms. Returns `None` in a build without them.
-    #[inline(always)]
-    pub(super) fn with_rooms<T>(
-        &mut self,
-        run: impl FnOnce(&mut RoomServices, &mut Parts<'_>) -> T,
-    ) -> Option<T> {
-        // The constant lets the compiler drop `run` even if the context was passed through a call.
-        if !features::ROOMS.is_built {
-            return None;
-        }
-        Some(run(self.rooms.as_mut()?, &mut self.node))
-    }
-
-    /// Runs an operation of the contacts, with the subsystems that it needs.
-    pub(super) fn with_contacts<T>(
-        &mut self,
-        run: impl FnOnce(&mut Contacts, &mut contacts::Context<'_>) -> T,
-    ) -> T {
-        let hooks: &mut dyn ContactHooks = match &mut self.rooms {
-            Some(rooms) if features::ROOMS.is_built => *rooms,
-            _ => &mut NoRooms,
-        };
-        self.node.with_contacts(hooks, run)
-    }
-}
-
-/// Returns the answers to the questions about the `rooms` of a [`Context`].
-#[inline(always)]
-pub(super) fn members<'a>(rooms: &'a Option<&mut RoomServices>) -> &'a dyn RoomMembers {
-    match rooms {
-        Some(rooms) if features::ROOMS.is_built => rooms.members(),
-        _ => &NoRooms,
     }
 }

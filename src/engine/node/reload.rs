@@ -12,7 +12,7 @@ use futures::channel::oneshot::Receiver;
 use smol::future;
 
 use self::executable::Executable;
-use super::{Node, contacts::apply_access_lists, parts::Context, settings, without_self};
+use super::{Node, contacts::apply_access_lists, context::Context, settings, without_self};
 use crate::{
     base::{
         faults::{Kind, faults},

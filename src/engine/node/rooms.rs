@@ -36,6 +36,7 @@ use self::{devices::DeviceView, leaf_links::LeafLinks, monitoring::Readiness, pa
 pub(super) use self::{
     events::{Event, OptionalEvent},
     membership::join_hint,
+    pairing::PairedInvitation,
 };
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
 use crate::{

@@ -76,8 +76,8 @@ pub(crate) fn clients() -> Vec<Vec<u8>> {
 
 /// Passes on the input as a chunked body. Returns the bytes that the server gets, if the body is valid.
 pub(super) fn chunked_body(input: &[u8]) -> Option<Vec<u8>> {
-    let (client, sender) = relay::socket_pair().expect("sockets");
-    let (server, mut receiver) = relay::socket_pair().expect("sockets");
+    let (client, sender) = relay::socket_pair().ok()?;
+    let (server, mut receiver) = relay::socket_pair().ok()?;
     assert_eq!(sender.send(input).ok(), Some(input.len()));
     drop(sender);
     let request = http::Outgoing { head: Vec::new(), body: http::Body::Chunked };
@@ -85,8 +85,8 @@ pub(super) fn chunked_body(input: &[u8]) -> Option<Vec<u8>> {
     std::thread::scope(|scope| {
         let result = scope.spawn(|| smol::block_on(sending));
         let mut received = Vec::new();
-        receiver.read_to_end(&mut received).expect("reads");
-        result.join().expect("no panic").map(|()| received)
+        receiver.read_to_end(&mut received).ok()?;
+        result.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| received)
     })
 }
 

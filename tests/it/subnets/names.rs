@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     CONNECTION_REFUSED, HOST_UNREACHABLE, NOT_ALLOWED,
-    network::{Home, on, serve, udp},
+    network::{Home, on, serve},
     read_address, receive,
 };
 use crate::net::until;
@@ -28,8 +28,11 @@ impl Home {
 /// Answers the queries of multicast DNS for `label.local`, on the host that has the address `own`.
 fn announce(host: &warren_lab::Host, own: [u8; 4], label: &str, addresses: &[&str], answers_at_once: usize) {
     let group = Ipv4Addr::new(224, 0, 0, 251);
-    let socket = udp(host, "0.0.0.0:5353");
-    socket.set_read_timeout(None).expect("no timeout");
+    let socket = on(host, || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None))
+        .expect("a socket");
+    socket.set_reuse_address(true).expect("an option");
+    socket.bind(&std::net::SocketAddr::from(([0; 4], 5353)).into()).expect("binds");
+    let socket = std::net::UdpSocket::from(socket);
     socket.join_multicast_v4(&group, &own.into()).expect("joins");
     socket2::SockRef::from(&socket).set_multicast_if_v4(&own.into()).expect("an interface");
     let name = [&[label.len() as u8], label.as_bytes(), b"\x05local\0"].concat();

@@ -76,6 +76,7 @@ mod tests {
             include_str!("../../../engine/node/contacts.rs"),
             include_str!("../../../engine/node/meeting.rs"),
             include_str!("../../../engine/node/pairing.rs"),
+            include_str!("../../../engine/node/rooms/pairing.rs"),
             include_str!("../../../engine/transfers/service.rs"),
         ];
         let lines = sources.concat();

@@ -15,9 +15,19 @@ use crate::{
     },
     engine::{
         api::{Answer, Command, Refusal},
-        node::{client::Client, pairing::PairedInvitation, parts::Parts},
+        node::{client::Client, parts::Parts},
     },
 };
+
+/// The invitation to a private room that one end of a pairing gives the other, if it gives one.
+#[derive(Default)]
+pub(crate) struct PairedInvitation {
+    pub(crate) invitation: Option<Invitation>,
+    /// The ID by which the invitation is revoked if the pairing ends without using it.
+    pub(crate) id: Option<InvitationId>,
+    /// The room, if it was created for the pairing.
+    pub(crate) founded: Option<Room>,
+}
 
 impl RoomServices {
     /// Creates the invitation for the other end of a pairing.

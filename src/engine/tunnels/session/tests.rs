@@ -64,7 +64,8 @@ fn the_wire_format_stays() {
     let mut a = End::new(true, 7, 128);
     a.open("up".into(), ());
     a.admit(std::time::Instant::now());
-    assert_eq!(take(&mut a, 99), b"\x10\0\0\0\0\0\0\0\x80\x01\0\0\0\x01\0\0\0\x02up");
+    // The first frame announces names of up to 264 bytes, in a field that a node may ignore.
+    assert_eq!(take(&mut a, 99), b"\x10\0\0\x01\x08\0\0\0\x80\x01\0\0\0\x01\0\0\0\x02up");
     let (_, b) = pair(1);
     assert_eq!(&b.hello(), b"\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\0\0\0\x16");
 }

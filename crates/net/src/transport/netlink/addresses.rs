@@ -92,14 +92,13 @@ pub fn local_networks() -> io::Result<Vec<(IpAddr, u8)>> {
 }
 
 /// Returns the addresses of all interfaces, or none if the kernel does not answer.
-#[cfg(feature = "mdns")]
 pub(crate) fn assignments() -> Vec<Assignment> {
     listed(&dump_addresses().unwrap_or_default()).iter().copied().collect()
 }
 
 /// Returns the index of an interface that has the address `ip`.
 pub(crate) fn interface_of(ip: IpAddr) -> Option<u32> {
-    listed(&dump_addresses().ok()?).iter().find(|assigned| assigned.ip == ip).map(|assigned| assigned.index)
+    assignments().iter().find(|assigned| assigned.ip == ip).map(|assigned| assigned.index)
 }
 
 /// Returns all addresses as netlink messages. If netlink fails, the messages are built from the addresses
