@@ -1,4 +1,4 @@
-"""The scene `figures`: idle memory, a tunnel's speed beside dropbear's, and writes to the flash."""
+"""The scene `figures`: idle memory and traffic, a tunnel's speed beside dropbear's, and writes to the flash."""
 
 import argparse
 import functools
@@ -65,13 +65,20 @@ def memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
     print(f"  programs had {before} kB before it started, and have {idle.available} kB", flush=True)
 
 
-def contact_memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
+def idle_contact(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
     contact = outsider(lab, box, "quic")
     contact.event("peer_connected", peerId=box.serve(bootstrap=[contact.at("quic")], public_rooms="0"))
     box.sh(f"warren pair {contact.ok('pair')['code']}")
     time.sleep(SETTLING_SECONDS)
     idle = box.memory()
     print(f"  idle with one contact: {idle.node} kB anonymous or dirty, {idle.resident} kB resident", flush=True)
+    before = wan_bytes(box)
+    time.sleep(60 * arguments.minutes)
+    print(f"  {(wan_bytes(box) - before) * 60 / arguments.minutes / 1000:.0f} kB an hour at the WAN", flush=True)
+
+
+def wan_bytes(box: Box) -> int:
+    return sum(map(int, box.sh("cat /sys/class/net/eth1/statistics/[rt]x_bytes").split()))
 
 
 def tunnel(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
@@ -185,7 +192,7 @@ def programmed(before: list[bytes], after: list[bytes]) -> int:
 # Each gets a new machine for each of its bundles.
 PARTS = {
     "memory": (memory, ["router", "full"]),
-    "contact-memory": (contact_memory, ["access", "router"]),
+    "idle-contact": (idle_contact, ["access", "router"]),
     "tunnel": (tunnel, ["router"]),
     "idle-writes": (idle_writes, ["router"]),
     "history-writes": (history_writes, ["full"]),
