@@ -269,6 +269,32 @@ fn a_program_follows_and_resumes() {
     assert_eq!(eve.ask("follow", &[("room", "attic")]).text("error"), "not_in_room");
 }
 
+#[test]
+fn a_repeated_follow_continues_exactly_at_its_cursor() {
+    let ada = Node::called("ada", &[]);
+    let socket = UnixStream::connect(ada.dir.path("state/warren/control")).expect("connects");
+    socket.set_read_timeout(Some(PATIENCE)).expect("sets the timeout");
+    let mut events = BufReader::new(&socket).lines().map(|line| Json::parse(&line.expect("a line")));
+    let follow = |start: &str, events: &mut dyn Iterator<Item = Json>| {
+        writeln!(&socket, r#"{{"cmd":"follow",{start}}}"#).expect("writes");
+        let mut answers = events.filter(|event| event.has("cursor"));
+        answers.next().expect("the answer").text("cursor").to_owned()
+    };
+    let mut cursor = follow(r#""since":0"#, &mut events);
+    // Most of these lines still wait in the node when the reader asks again.
+    publish(&ada, 0..2000, WIDE);
+    let mut found = Vec::new();
+    while found.len() < 2000 {
+        let event = events.find(|event| event.has("position")).expect("a line");
+        found.extend(numbers(event.text("text")));
+        cursor = format!("{cursor} {}", event.text("position"));
+        if found.len() % 400 == 0 {
+            cursor = follow(&format!(r#""cursor":"{cursor}""#), &mut events);
+        }
+    }
+    assert_run(&found, 0..2000);
+}
+
 /// A control socket for one client after the other. It answers `refused` with an error, and all else with `ok`.
 fn stand_in(dir: &Dir, refused: &'static str, code: &'static str) -> String {
     let path = dir.path("stand-in");

@@ -49,8 +49,8 @@ enum QueuedAnswer {
 /// State that the reader of a connection shares with the writer.
 #[derive(Default)]
 struct ClientState {
-    /// How many `follow` commands were read.
-    follows_read: AtomicUsize,
+    /// How many `follow` commands were read, and are not answered yet.
+    open_follows: AtomicUsize,
     /// Whether events are paused while the client reads a large payload. The pause ends with an answer, which
     /// wakes the writer.
     is_paused: AtomicBool,
@@ -62,6 +62,12 @@ impl ClientState {
     fn is_paused(&self) -> bool {
         features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
     }
+
+    /// Whether an event must stay in its queue for now. One with a position follows the answers to all `follow`
+    /// commands that were read before it, because one of those has the cursor from which the event continues.
+    fn holds_back(&self, event: &Event) -> bool {
+        matches!(event, Event::At(..)) && self.open_follows.load(Ordering::Relaxed) > 0
+    }
 }
 
 /// A line of input after parsing.
@@ -69,16 +75,6 @@ struct InputLine {
     parsed: Result<Parsed, BadLine>,
     /// Whether the line is a command that sends a short message.
     is_short_send: bool,
-}
-
-/// An event that the writer has received, but not written yet.
-///
-/// An event with a position must follow the answers to all `follow` commands that were read before it,
-/// because one of those answers has the cursor from which the event continues.
-struct HeldEvent {
-    item: Item,
-    /// How many `follow` commands must be answered first. This is 0 for an event without a position.
-    awaited_follows: usize,
 }
 
 /// How a parsed line is handled.
@@ -238,7 +234,6 @@ async fn submit<'a>(
         }
     }
     if let Ok(Parsed { command: Command::Follow { joins_batches, .. }, .. }) = &parsed {
-        state.follows_read.fetch_add(1, Ordering::Relaxed);
         state.joins_batches.store(*joins_batches, Ordering::Relaxed);
     }
     // `parts` handles searches and the transfer of large payloads itself, and returns any other command.
@@ -248,6 +243,7 @@ async fn submit<'a>(
     };
     let answer = match step {
         Step::Submit(Parsed { command, name, id, typed }) => {
+            state.open_follows.fetch_add(usize::from(name == "follow"), Ordering::Relaxed);
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
             // Only a stopping node refuses commands. A closed channel makes the writer report that.
             QueuedAnswer::Awaited {
@@ -275,16 +271,16 @@ async fn write(
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows_answered: 0 };
+    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, state };
     let mut lines = String::new();
-    let mut held_event: Option<HeldEvent> = None;
+    let is_held = |event: &Event| state.holds_back(event);
     loop {
         let event = async {
             // While events are paused, only the end of the node or an answer ends this wait.
             if features::HAS_LARGE && state.is_paused() {
                 handle.ended().await;
             }
-            if held_event.is_some() { future::pending().await } else { events.recv().await.map(Next::Event) }
+            events.recv_unless(&is_held).await.map(Next::Event)
         };
         let answer = async {
             match (answers.next().await, carrier) {
@@ -299,24 +295,15 @@ async fn write(
         loop {
             match next {
                 Next::Event(item) => {
-                    let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    let awaited_follows =
-                        if is_followed { state.follows_read.load(Ordering::Relaxed) } else { 0 };
-                    held_event = Some(HeldEvent { item, awaited_follows });
+                    push_event(&mut lines, &item, handle, state.joins_batches.load(Ordering::Relaxed));
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
-            }
-            if let Some(held) = held_event.take_if(|held| held.awaited_follows <= answers.follows_answered) {
-                push_event(&mut lines, &held.item, handle, state.joins_batches.load(Ordering::Relaxed));
             }
             if lines.len() >= FLUSH_BYTES {
                 break;
             }
-            let event = if held_event.is_some() || state.is_paused() {
-                None
-            } else {
-                events.try_recv().map(Next::Event)
-            };
+            let event =
+                if state.is_paused() { None } else { events.try_recv_unless(&is_held).map(Next::Event) };
             let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
             next = ready;
         }
@@ -347,8 +334,7 @@ struct QueuedAnswers<'a> {
     taken: Sender<()>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
-    /// How many `follow` commands are answered.
-    follows_answered: usize,
+    state: &'a ClientState,
 }
 
 impl QueuedAnswers<'_> {
@@ -386,7 +372,7 @@ impl QueuedAnswers<'_> {
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
             QueuedAnswer::Awaited { name, id, typed, .. } => {
-                self.follows_answered += usize::from(name == "follow");
+                self.state.open_follows.fetch_sub(usize::from(name == "follow"), Ordering::Relaxed);
                 let result = result.unwrap_or(Err(Refusal::Ended));
                 // `privacy` adds the fields that depend on the node's state, such as which rooms are private.
                 let line =

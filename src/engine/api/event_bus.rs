@@ -147,6 +147,12 @@ impl EventBus {
         });
     }
 
+    /// Takes back the events with a position in `room` that a client has yet to read, before it follows the room
+    /// from a point of its own choice.
+    pub(crate) fn withdraw_unread(&self, client: u32, room: &Room) {
+        self.update_queues(client, &|queue| queue.withdraw_unread(room));
+    }
+
     /// Visits the feeds of a room.
     pub(crate) fn each_feed(&self, room: &Room, visit: &mut dyn FnMut(&mut Feed)) {
         self.visit_readers(&mut |Reader { feeds, .. }| {
@@ -491,8 +497,16 @@ impl EventReader {
 
     /// Returns the next event; `None` when the node has ended and all events are read.
     pub(crate) async fn recv(&self) -> Option<Item> {
+        self.recv_unless(&|_| false).await
+    }
+
+    /// Like [`Self::recv`], but waits while the next event `is_held`. The caller polls again when that changes.
+    pub(crate) async fn recv_unless(&self, is_held: &(dyn Fn(&Event) -> bool + Sync)) -> Option<Item> {
         poll_fn(|cx| {
             let mut reader = self.0.lock();
+            if reader.queue.events.front().is_some_and(|event| is_held(event)) {
+                return Poll::Pending;
+            }
             match reader.pop() {
                 Some(item) => Poll::Ready(Some(item)),
                 None if reader.queue.is_closed => Poll::Ready(None),
@@ -507,7 +521,13 @@ impl EventReader {
 
     /// Returns the next event if there is one now.
     pub(crate) fn try_recv(&self) -> Option<Item> {
-        self.0.lock().pop()
+        self.try_recv_unless(&|_| false)
+    }
+
+    /// Returns the next event if there is one now, and leaves it queued if it `is_held`.
+    pub(crate) fn try_recv_unless(&self, is_held: &dyn Fn(&Event) -> bool) -> Option<Item> {
+        let mut reader = self.0.lock();
+        if reader.queue.events.front().is_some_and(|event| is_held(event)) { None } else { reader.pop() }
     }
 }
 

@@ -190,6 +190,22 @@ impl Queue {
         self.append_followed(Event::At(event, position));
     }
 
+    /// Removes the events that move the reader's cursor in `room`.
+    pub(super) fn withdraw_unread(&mut self, room: &Room) {
+        let moves_cursor = |event: &Event| {
+            let Event::At(event, Some(_)) = event else { return false };
+            match &**event {
+                Event::Message(message) | Event::Said(message) | Event::Data(message) => {
+                    message.room == *room
+                }
+                Event::Gap { room: other, .. } | Event::Passed { room: other, .. } => other == room,
+                _ => false,
+            }
+        };
+        self.events.retain(|event| !moves_cursor(event));
+        self.bytes = self.events.iter().map(|event| size(event)).sum();
+    }
+
     fn append_followed(&mut self, event: Event) {
         if self.filter.is_none_or(|wants| wants(&event)) {
             let size = size(&event);

@@ -117,6 +117,9 @@ impl Rooms {
             feed.is_paused = true;
             self.readers.paused_until.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
+        if is_behind {
+            shared.membership.event_bus().withdraw_unread(client, &room);
+        }
         shared.membership.event_bus().follow(client, feed);
         shared.log.hurry_commit();
         Ok(Answer::Following(room, cursor, pattern))
