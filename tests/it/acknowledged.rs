@@ -77,9 +77,11 @@ fn a_keeper_confirms_the_message_of_a_node_that_only_sends() {
     let invitation = ada.done("invite", &[("room", "den"), ("role", "keeper")]);
     let mut keeper = Node::beside(&ada, "keeper", &["--room", invitation.text("invitation")]);
     assert_eq!(finish(&ada.dir, &["pub", "den", "as a member"]).code, Some(0));
+    let mut kept_messages = || keeper.done("status", &[]).list("histories")[0].number("messages");
+    until("the keeper has caught up", || (kept_messages() == 1.0).then_some(()));
     ada.done("leave", &[("room", "den")]);
     assert_eq!(finish(&ada.dir, &["pub", "den", "as a visitor"]).code, Some(0));
-    assert_eq!(keeper.done("status", &[]).list("histories")[0].number("messages"), 2.0);
+    assert_eq!(kept_messages(), 2.0);
 }
 
 #[test]
