@@ -18,6 +18,7 @@ mod large;
 pub(crate) mod limits;
 mod message;
 mod reactor;
+mod request;
 mod room;
 mod roster;
 mod stream;

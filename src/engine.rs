@@ -25,6 +25,7 @@ pub(crate) mod proxy;
 pub(crate) mod pulse;
 pub(crate) mod relay_services;
 pub(crate) mod rendezvous;
+pub(crate) mod requests;
 pub(crate) mod room_members;
 pub(crate) mod rooms;
 pub(crate) mod settings;

@@ -32,6 +32,7 @@ mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]
 mod qr;
+mod requests;
 pub(crate) mod stdio;
 pub(crate) mod terminal;
 mod text;

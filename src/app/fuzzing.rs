@@ -75,6 +75,7 @@ pub const PEERS: Target = Target(&[
     ),
     (crate::engine::leaves::fuzzing::stream, crate::engine::leaves::fuzzing::streams),
     (node::fuzzing::permissions, node::fuzzing::permission_lists),
+    (crate::engine::requests::fuzzing::head, crate::engine::requests::fuzzing::heads),
     (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
     (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
     #[cfg(feature = "stun")]

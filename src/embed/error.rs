@@ -84,8 +84,8 @@ impl Error {
     /// [stopped](ErrorKind::Stopped). Sending those again can create duplicates. The call's other messages
     /// never arrive.
     ///
-    /// This applies to the methods that send messages, such as [`Room::publish`](crate::Room::publish). For
-    /// other methods it is 0.
+    /// This applies to the methods that send messages, such as [`Room::publish`](crate::Room::publish), and
+    /// to [`Warren::request`](crate::Warren::request). For other methods it is 0.
     pub fn sent(&self) -> usize {
         self.sent
     }

@@ -106,23 +106,7 @@ impl Warren {
         if peer == self.id() {
             return Err(Refusal::Itself(peer).into());
         }
-        let began = Instant::now();
-        // A denial is retried briefly. While this node is a newcomer, which no owner of its private room has
-        // listed as a member yet, the deadline keeps moving.
-        let mut retry_deadline = began + DENIED_RETRY_PERIOD;
-        loop {
-            let was_newcomer = self.new_client().is_newcomer().await?;
-            let result = self.open(peer, &service).await;
-            if was_newcomer {
-                retry_deadline = (Instant::now() + DENIED_RETRY_PERIOD).min(began + TUNNEL_OPEN);
-            }
-            match result {
-                Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < retry_deadline => {
-                    Delay::new(DENIED_RETRY_INTERVAL).await;
-                }
-                result => return result,
-            }
-        }
+        self.retry_denied(|| self.open(peer, &service)).await
     }
 
     /// Offers a service to the peers that `allow` names. Its name has up to 64 letters, digits and `-_.`, a letter first.
@@ -145,6 +129,31 @@ impl Warren {
             Ok(()) => Ok(listener),
             Err(Refusal::Tunnel(why)) => Err(Error::new(ErrorKind::InUse, why)),
             Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    /// Repeats an attempt briefly while it is denied. While this node is a newcomer, which no owner of its private
+    /// room has listed as a member yet, the deadline keeps moving.
+    pub(super) async fn retry_denied<T, F: Future<Output = Result<T>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T> {
+        let began = Instant::now();
+        let mut retry_deadline = began;
+        let mut is_first = true;
+        loop {
+            let error = match attempt().await {
+                Err(e) if e.kind() == ErrorKind::Denied => e,
+                result => return result,
+            };
+            // A slow first attempt is repeated too, since the node may have been listed meanwhile.
+            if std::mem::take(&mut is_first) || self.new_client().is_newcomer().await? {
+                retry_deadline = (Instant::now() + DENIED_RETRY_PERIOD).min(began + TUNNEL_OPEN);
+            }
+            if Instant::now() >= retry_deadline {
+                return Err(error);
+            }
+            Delay::new(DENIED_RETRY_INTERVAL).await;
         }
     }
 
@@ -356,7 +365,7 @@ impl fmt::Debug for Stream {
 }
 
 /// Returns the error kind and the text for a stream that could not be opened.
-fn explain(reason: Reason) -> (ErrorKind, &'static str) {
+pub(super) fn explain(reason: Reason) -> (ErrorKind, &'static str) {
     match reason {
         Reason::Denied
         | Reason::Refused

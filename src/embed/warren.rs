@@ -15,6 +15,7 @@ use crate::{
     base::model::{self, Nick},
     engine::{
         api::{Command, Handle},
+        requests::KeptStreams,
         settings::AddressError,
     },
     net::scope,
@@ -31,6 +32,7 @@ struct Shared {
     id: PeerId,
     handle: Handle,
     exit: ThreadExit,
+    kept_streams: KeptStreams,
 }
 
 /// Signals that the node's thread has exited, and whether it did so without a panic.
@@ -108,7 +110,7 @@ impl Warren {
     }
 
     pub(super) fn new(id: PeerId, handle: Handle, exit: ThreadExit) -> Self {
-        Warren(Arc::new(Shared { id, handle, exit }))
+        Warren(Arc::new(Shared { id, handle, exit, kept_streams: KeptStreams::default() }))
     }
 
     /// Sends a command, and discards the answer unless it is an error.
@@ -121,6 +123,10 @@ impl Warren {
     /// new client's commands do not wait behind a message for a slow peer.
     pub(super) fn new_client(&self) -> Handle {
         self.handle().clone()
+    }
+
+    pub(super) fn kept_streams(&self) -> &KeptStreams {
+        &self.0.kept_streams
     }
 
     pub(super) fn handle(&self) -> &Handle {

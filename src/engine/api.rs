@@ -64,7 +64,7 @@ pub(crate) use self::{
     requests::Requests,
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
-    tunnels::{Call, ForwardCommand, ForwardStatus, OpenChannel, TunnelCommand},
+    tunnels::{Call, ForwardCommand, ForwardStatus, OpenChannel, Stage, TunnelCommand},
 };
 pub(crate) use self::{
     command::ClientTask,

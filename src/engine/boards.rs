@@ -10,7 +10,7 @@
 
 mod architectures;
 mod availability;
-mod failures;
+pub(crate) mod failures;
 mod known;
 
 use std::time::{Duration, Instant};

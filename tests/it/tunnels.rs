@@ -184,9 +184,8 @@ fn a_peer_that_does_not_answer_in_time_is_named_in_place_of_the_local_node() {
     let asked = ada.run(&["ask", "--timeout", "1", peer, "uptime"], "");
     let status = ada.run(&["status", "--timeout", "1", "--peer", peer], "");
     assert_eq!((asked.code, status.code), (Some(1), Some(3)));
-    for ended in [asked, status] {
-        assert!(ended.stderr.contains(&format!("warren: {peer} has not answered within 1s")), "{ended:?}");
-    }
+    assert_fails(&asked, &format!("'uptime' at {peer}: no answer"));
+    assert!(status.stderr.contains(&format!("warren: {peer} has not answered within 1s")), "{status:?}");
 }
 
 #[test]

@@ -128,3 +128,32 @@ fn a_service_needs_a_name_and_grantees_that_prove_something() {
         Ok(())
     });
 }
+
+#[test]
+fn a_request_reaches_a_listener_that_keeps_no_stream_and_says_whether_it_was_sent() {
+    run(async {
+        let (ada, bob) = pair().await?;
+        let time = std::time::Duration::from_secs(30);
+        let denied = bob.request(ada.id(), "upper", "a", time).await.expect_err("nobody serves it");
+        assert_eq!((denied.kind(), denied.sent()), (ErrorKind::Denied, 0));
+        let listener = ada.listen("upper", bob.id()).await?;
+        let answer = async |response: &str| {
+            let mut stream = listener.accept().await?;
+            let mut request = [0; 4];
+            stream.read_exact(&mut request).await?;
+            assert_eq!(&request, b"01\na");
+            Result::<_>::Ok(stream.write_all(response.as_bytes()).await?)
+        };
+        for (response, expected) in [
+            ("1\nA", Ok(b"A".into())),
+            ("error no\n", Err((ErrorKind::Other, 1))),
+            ("2\nA", Err((ErrorKind::Undelivered, 1))),
+        ] {
+            let (result, answered) =
+                future::zip(bob.request(ada.id(), "upper", "a", time), answer(response)).await;
+            answered?;
+            assert_eq!(result.map_err(|error| (error.kind(), error.sent())), expected);
+        }
+        Ok(())
+    });
+}

@@ -535,7 +535,8 @@ node_arguments! {
 
 node_arguments! {
     /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
-    /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
+    /// from standard input and prints the response; $WARREN_PEER is the peer that asks. Several processes can serve one name. At the first
+    /// signal, a process finishes its requests.
     struct Serve = subcommand("serve").in_group(Group::Scripts).needs(features::REQUESTS);
 
     /// contact or peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated

@@ -5,6 +5,7 @@
 //! file has their error type, their output helpers, and `warren invite`.
 
 pub(super) mod any;
+mod ask;
 pub(super) mod client;
 mod contacts;
 pub(super) mod cursor_file;
@@ -29,6 +30,7 @@ mod ping;
 pub(super) mod pubsub;
 mod recovery;
 mod requests;
+mod rollout;
 mod room_guard;
 mod saved_forwards;
 mod send;
@@ -44,11 +46,12 @@ mod wake;
 pub(crate) use self::own_node::OwnNode;
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
+    ask::ask_peer,
     forward::{forward_port, ssh_arguments},
     orders::run as run_command,
     page::print_page,
     pubsub::send_to_room,
-    requests::{answer_requests, ask_peer},
+    requests::answer_requests,
     saved_forwards::manage_forwards,
     subscriber::print_room,
     up::{

@@ -7,6 +7,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_channel::Receiver;
 use futures::channel::oneshot;
+use libp2p::PeerId;
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
@@ -44,6 +45,7 @@ pub(crate) enum InternalRequest {
     ServeStreams(Box<StreamService>, Responder<()>),
     HasPrivateRoom(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
+    IsOnline(PeerId, Responder<bool>),
     TakeUnread(Responder<Option<Direct>>),
     /// Lists the retained messages of a room.
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
@@ -103,7 +105,9 @@ impl InternalRequest {
             | Self::CreatePrivate(_, answer)
             | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),
             Self::ServeStreams(_, responder) | Self::Ready(responder) => responder.send(Err(refusal)),
-            Self::HasPrivateRoom(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
+            Self::HasPrivateRoom(_, responder)
+            | Self::IsNewcomer(responder)
+            | Self::IsOnline(_, responder) => responder.send(Err(refusal)),
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
@@ -152,6 +156,11 @@ impl Handle {
     /// Whether the node is in a private room whose owners have yet to list it, so that it has no permissions there.
     pub(crate) async fn is_newcomer(&self) -> Result<bool, Refusal> {
         self.call(InternalRequest::IsNewcomer).await
+    }
+
+    /// Whether a peer is online in any joined room.
+    pub(crate) async fn is_online(&self, peer: PeerId) -> bool {
+        self.call(|responder| InternalRequest::IsOnline(peer, responder)).await.unwrap_or(false)
     }
 
     /// Returns the oldest unread direct message, and marks it as read.

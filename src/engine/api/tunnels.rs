@@ -123,6 +123,17 @@ pub(crate) trait Calls: Debug + Send + Sync {
         self.is_open()
     }
 
+    /// Whether several such frontends may serve one name. Any of them takes a call for all.
+    fn is_shared(&self) -> bool {
+        false
+    }
+
+    /// Tells a shared frontend whom it admits, of the peers that can call at present.
+    fn set_callers(&self, _: Vec<PeerId>) {}
+
+    /// Tells the frontend that another one has begun to serve its name.
+    fn on_successor(&self) {}
+
     /// Whether the frontend speaks the protocol by which `warren exec` and `warren ask --any` find a free device.
     fn takes_pooled_calls(&self) -> bool {
         false
@@ -144,17 +155,72 @@ impl Calls for Sender<Call> {
 }
 
 /// Records why a channel closed before the peer had finished. A frontend in this process needs it, because a
-/// Unix socket cannot signal a reset.
+/// Unix socket cannot signal a reset. For a request, it also records whether the peer can have got that.
 #[derive(Debug, Default)]
-pub(crate) struct Failure(Mutex<Option<Reason>>);
+pub(crate) struct Failure(Mutex<(Option<Reason>, Stage)>);
+
+/// How far the current request of a channel has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The channel is a plain stream of bytes.
+    #[default]
+    Untracked,
+    /// The channel leads to this node, so whatever is written has arrived.
+    Local,
+    /// The channel is kept for a later request.
+    Idle,
+    /// The tunnel sends the request as soon as it has a link, even before the channel is accepted.
+    Pending,
+    Sent,
+    /// No worker has got the request, and none will.
+    Withdrawn,
+}
 
 impl Failure {
     pub(crate) fn get(&self) -> Option<Reason> {
-        *self.0.lock()
+        self.0.lock().0
     }
 
     pub(crate) fn set(&self, reason: Option<Reason>) {
-        *self.0.lock() = reason;
+        self.0.lock().0 = reason;
+    }
+
+    pub(crate) fn stage(&self) -> Stage {
+        self.0.lock().1
+    }
+
+    /// Moves to a stage, unless the present one is final. Returns whether it did.
+    pub(crate) fn set_stage(&self, stage: Stage) -> bool {
+        let mut state = self.0.lock();
+        let is_final = matches!(state.1, Stage::Local | Stage::Withdrawn);
+        if !is_final {
+            state.1 = stage;
+        }
+        !is_final
+    }
+
+    /// Records that bytes are about to leave. Returns whether they may.
+    pub(crate) fn on_sending(&self) -> bool {
+        self.leave_pending(Stage::Sent) != Stage::Withdrawn
+    }
+
+    /// Withdraws a request that has not left. Returns whether it is withdrawn.
+    pub(crate) fn withdraw(&self) -> bool {
+        self.leave_pending(Stage::Withdrawn) == Stage::Withdrawn
+    }
+
+    /// Records that the channel was refused, so that no frontend has seen its bytes.
+    pub(crate) fn on_refused(&self, reason: Reason) {
+        *self.0.lock() = (Some(reason), Stage::Withdrawn);
+    }
+
+    /// Moves a pending request to a stage, and returns the present one.
+    fn leave_pending(&self, stage: Stage) -> Stage {
+        let mut state = self.0.lock();
+        if state.1 == Stage::Pending {
+            state.1 = stage;
+        }
+        state.1
     }
 }
 

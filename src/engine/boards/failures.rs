@@ -49,7 +49,7 @@ struct Record {
 }
 
 impl Failures {
-    pub(super) fn on_given(&mut self, service: Service, peer: PeerId, now: Instant) {
+    pub(crate) fn on_given(&mut self, service: Service, peer: PeerId, now: Instant) {
         let before = self.position(&service, peer).map(|at| self.records.remove(at));
         for record in self.records.iter_mut().filter(|record| record.service == service) {
             record.given_to_others = record.given_to_others.saturating_add(1);
@@ -67,7 +67,7 @@ impl Failures {
         });
     }
 
-    pub(super) fn on_ended(&mut self, service: &Service, peer: PeerId, has_failed_at_once: bool) {
+    pub(crate) fn on_ended(&mut self, service: &Service, peer: PeerId, has_failed_at_once: bool) {
         let Some(at) = self.position(service, peer) else { return };
         let record = &mut self.records[at];
         if !has_failed_at_once {

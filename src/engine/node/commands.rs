@@ -26,8 +26,8 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, ContactCommand, FileCommand, ForwardCommand, PeerInfo, Refusal, Request,
-            TunnelCommand,
+            Answer, AnswerSender, Command, ContactCommand, Failure, FileCommand, ForwardCommand, OpenChannel,
+            PeerInfo, Reason, Refusal, Request, TunnelCommand,
             internal::{InternalRequest, StreamService},
             reply, reply_when_stored,
         },
@@ -162,7 +162,12 @@ impl Node {
             InternalRequest::Disconnected(answer) => reply(&answer, Ok(self.forget_client(client))),
             InternalRequest::Echo(done, answer) => reply(&answer, Ok(*done)),
             InternalRequest::OpenStream(open, failure, answer) if features::HAS_TUNNELS => {
-                self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer))
+                self.open_channel(open, Some(failure), &answer)
+            }
+            InternalRequest::IsOnline(peer, responder) => {
+                let rooms = self.members();
+                responder
+                    .send(Ok(rooms.joined().iter().any(|room| rooms.is_online(room, &peer) != Some(false))));
             }
             InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
             InternalRequest::IsNewcomer(responder) if !features::ROOMS.is_built => responder.send(Ok(false)),
@@ -182,16 +187,10 @@ impl Node {
     }
 
     fn on_tunnel_command(&mut self, command: TunnelCommand, client: &Client) -> Result<(), Refusal> {
-        let tunnels = self.tunnels.get_mut().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
+        self.tunnels.get().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
         Account::Tunnels.switch();
         match command {
-            TunnelCommand::Open(open) => {
-                let is_leaf = self.rooms.get().is_some_and(|rooms| rooms.has_leaf(&open.peer));
-                if is_leaf && !self.connections.table.has(&open.peer) {
-                    return Err(Refusal::Tunnel("the leaf is not connected to this hub".into()));
-                }
-                tunnels.open(open, None, &client.channel());
-            }
+            TunnelCommand::Open(open) => self.open_channel(open, None, &client.channel()),
             TunnelCommand::Serve { service, from, calls } => {
                 self.serve_streams(StreamService {
                     service,
@@ -212,6 +211,22 @@ impl Node {
             TunnelCommand::Forwards(command) => self.on_forward_command(*command, client)?,
         }
         Ok(())
+    }
+
+    fn open_channel(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, answer: &AnswerSender) {
+        let is_leaf = self.rooms.get().is_some_and(|rooms| rooms.has_leaf(&open.peer));
+        if is_leaf && !self.connections.table.has(&open.peer) {
+            if let Some(failure) = failure {
+                failure.on_refused(Reason::TimedOut);
+            }
+            return reply(answer, Err(Refusal::Tunnel("the leaf is not connected to this hub".into())));
+        }
+        self.tunnels.with(|tunnels| match failure {
+            Some(failure) if features::REQUESTS.is_built && open.peer == *self.swarm.local_peer_id() => {
+                reply(answer, tunnels.open_local(open, &failure, members(&self.rooms)))
+            }
+            failure => tunnels.open(open, failure, answer),
+        });
     }
 
     fn resolve_for_tunnel(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {

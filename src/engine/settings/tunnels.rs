@@ -199,6 +199,11 @@ impl Service {
         }
     }
 
+    /// Returns the service whose permission and frontend a call to this one uses.
+    pub(crate) fn plain(self) -> Self {
+        if let Service::Any(name) = self { Service::Named(name) } else { self }
+    }
+
     pub(crate) fn is_exec(&self) -> bool {
         matches!(self, Service::Exec)
     }

@@ -347,7 +347,7 @@ impl Tunnel {
         let mut gate = MemoryGate::new(usage, channels);
         let route = datagram_route(carrier.as_mut(), peer_tag, channels, cx);
         let was_route_full = route.as_ref().is_some_and(|route| route.is_full);
-        let mut resources = PollResources { buffer, route, was_route_full };
+        let mut resources = PollResources { buffer, route, was_route_full, is_linked: is_up };
         let mut channel_bytes = 0;
         let log_bytes_before = log.len();
         let count_before = channels.len();
@@ -383,6 +383,8 @@ impl Tunnel {
                 if let Some(reason) = channel.reset {
                     if self.opener.is_none() && !channel.is_accepted {
                         access_log.refused(&policy.peer_label, &channel.service, reason, now);
+                    } else if !channel.is_accepted {
+                        endpoint.on_not_accepted(reason);
                     }
                     endpoint.close(*peer, reason);
                 }

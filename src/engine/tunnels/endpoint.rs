@@ -32,7 +32,7 @@ use super::{
 use crate::{
     base::features,
     engine::{
-        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
+        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal, Stage},
         limits::TUNNEL_CALLS,
         settings::{Port, Service},
     },
@@ -42,6 +42,9 @@ use crate::{
 /// Timeout for connecting to a device in a subnet. It is shorter than [`limits::TUNNEL_OPEN`], so that the
 /// caller learns that the device is silent, and not the router.
 const DEVICE_CONNECT: Duration = Duration::from_secs(10);
+
+/// How long a channel is kept for further requests. It keeps its tunnel, of which each node has only so many.
+const KEPT_TIME: Duration = Duration::from_secs(30);
 
 /// The in-process queue on which a frontend receives the answer to its command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
@@ -63,6 +66,8 @@ pub(super) struct PollResources<'a> {
     pub(super) route: Option<Route<'a>>,
     /// Whether the send queue of `route` was full when the poll began.
     pub(super) was_route_full: bool,
+    /// Whether the tunnel has a working link.
+    pub(super) is_linked: bool,
 }
 
 /// The socket of one channel, with the state of its copying.
@@ -124,11 +129,8 @@ impl TunnelEnd {
         calls: Option<&dyn Calls>,
         now: Instant,
     ) -> Result<Self, Reason> {
-        let is_served =
-            |calls: &&dyn Calls| calls.is_open() && (!service.is_pooled() || calls.takes_pooled_calls());
-        let calls = calls.filter(is_served).ok_or(Reason::Denied)?;
         let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
-        let failure = calls.offer(Call { peer, service: service.clone(), socket })?;
+        let failure = offer_call(calls, Call { peer, service: service.clone(), socket })?;
         Self::new(Arc::new(ours), service, failure, now).map_err(|_| Reason::Busy)
     }
 
@@ -182,6 +184,8 @@ impl TunnelEnd {
             self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience)
         } else if self.is_udp() {
             self.idle_time(channel, has_waiting_channels)
+        } else if self.stage() == Stage::Idle {
+            KEPT_TIME
         } else if channel.is_lingering() {
             limits::TUNNEL_PATIENCE
         } else {
@@ -204,6 +208,13 @@ impl TunnelEnd {
         }
     }
 
+    fn stage(&self) -> Stage {
+        match &self.failure {
+            Some(failure) if features::REQUESTS.is_built => failure.stage(),
+            _ => Stage::Untracked,
+        }
+    }
+
     pub(super) fn is_udp(&self) -> bool {
         features::FORWARD.is_built && self.service.is_udp()
     }
@@ -220,8 +231,16 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
-        if !self.poll_accepted(channel, log, now, cx)? {
-            return Ok(());
+        let is_accepted = self.poll_accepted(channel, log, now, cx)?;
+        match self.stage() {
+            Stage::Withdrawn => return Err(Reason::Lost),
+            // A request waits in its socket for a link, so that its caller can still withdraw it.
+            Stage::Pending | Stage::Idle if !resources.is_linked && channel.unread().is_empty() => {
+                return Ok(());
+            }
+            Stage::Pending | Stage::Sent | Stage::Idle => channel.is_eager = true,
+            Stage::Untracked | Stage::Local if !is_accepted => return Ok(()),
+            Stage::Untracked | Stage::Local => {}
         }
         if !resources.was_route_full {
             self.flow.sent_while_full = 0;
@@ -247,6 +266,16 @@ impl TunnelEnd {
         }
         cx.waker().wake_by_ref();
         Ok(())
+    }
+
+    /// Records that the peer has not accepted the channel. Unless the reason leaves a doubt, no frontend there has seen
+    /// the bytes that went ahead.
+    pub(super) fn on_not_accepted(&self, reason: Reason) {
+        if let Some(failure) = &self.failure
+            && !matches!(reason, Reason::Lost | Reason::TimedOut)
+        {
+            failure.on_refused(reason);
+        }
     }
 
     /// Reports the end of the channel to a frontend that still waits for it.
@@ -337,10 +366,22 @@ impl TunnelEnd {
         {
             Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
             Ok(0) => channel.finish(log),
-            Ok(length) => channel.send(&buffer[..length], log),
-            Err(_) => return Poll::Ready(Err(Reason::Lost)),
+            Ok(length) if self.failure.as_ref().is_none_or(|failure| failure.on_sending()) => {
+                channel.send(&buffer[..length], log)
+            }
+            _ => return Poll::Ready(Err(Reason::Lost)),
         }
         Poll::Ready(Ok(()))
+    }
+}
+
+/// Hands a call to its frontend. If a shared one has just ended, the caller learns that a successor may come.
+pub(super) fn offer_call(calls: Option<&dyn Calls>, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
+    let is_pooled = call.service.is_pooled();
+    match calls {
+        Some(calls) if calls.is_open() && (!is_pooled || calls.takes_pooled_calls()) => calls.offer(call),
+        Some(calls) if calls.is_shared() && calls.is_used() && !is_pooled => Err(Reason::Refused),
+        _ => Err(Reason::Denied),
     }
 }
 

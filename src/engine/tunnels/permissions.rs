@@ -147,6 +147,14 @@ impl Permissions {
         self.0.iter().find(|permission| permission.service == *service)
     }
 
+    /// Returns the frontend for the calls of a permitted service. One that has ended counts only if no other serves it.
+    pub(super) fn frontend(&self, service: &Service) -> Result<Option<&dyn Calls>, Reason> {
+        let is_open = |permission: &&Permission| {
+            permission.service == *service && permission.calls.as_ref().is_some_and(|calls| calls.is_open())
+        };
+        Ok(self.0.iter().find(is_open).or_else(|| self.get(service)).ok_or(Reason::Denied)?.calls.as_deref())
+    }
+
     /// Whether a connection to a port or a call is permitted.
     fn allow(&self, service: &Service) -> bool {
         match service {
@@ -196,8 +204,7 @@ impl Permissions {
                 return Poll::Ready(Ok(Destination::Wake(*mac, self.subnets().collect())));
             }
             _ => {
-                let calls = self.get(service).ok_or(Reason::Denied)?.calls.as_deref();
-                return Poll::Ready(Ok(Destination::Call(service.clone(), calls)));
+                return Poll::Ready(Ok(Destination::Call(service.clone(), self.frontend(service)?)));
             }
         };
         Poll::Ready(if targets.is_empty() { Err(refusal) } else { Ok(Destination::Ports(targets)) })

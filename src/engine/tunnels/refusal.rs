@@ -42,6 +42,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Denied, _) => &format!(
             "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
         ),
+        (Reason::Refused, Service::Named(_)) => "no process serves it at present",
         (Reason::Refused, _) => "nothing listens there",
         (Reason::Unreachable, _) => "no device answers there; it may be off, or have a firewall",
         (Reason::UnknownName, _) => "that machine knows no device with this name",

@@ -24,7 +24,7 @@ use socket2::{SockAddr, Socket};
 use super::{
     access_log::AccessLog,
     driver::{AcceptedSockets, Tunnel, TunnelInput},
-    endpoint::{Initiator, Reply, TunnelEnd},
+    endpoint::{Initiator, Reply, TunnelEnd, offer_call},
     forwards::Forwards,
     limits,
     link::{EXPRESS, PROTOCOL},
@@ -35,7 +35,7 @@ use super::{
 use crate::{
     base::{features, timeout::io_timeout},
     engine::{
-        api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal},
+        api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage},
         limits::TUNNEL_PLACES,
         room_members::RoomMembers,
         settings::{
@@ -106,6 +106,19 @@ struct ServedService {
     namings: Vec<Naming>,
     /// The frontend, which gets the socket of each call.
     calls: Arc<dyn Calls>,
+}
+
+impl ServedService {
+    fn admits(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> bool {
+        let lacks_name = self
+            .namings
+            .iter()
+            .any(|naming| naming.peer == *peer && rooms.validity(naming) != Validity::Holds);
+        // A grant to the peer by its name is paused, but a grant to its room still applies.
+        self.from
+            .iter()
+            .any(|grantee| rooms.includes(grantee, peer) && !(lacks_name && *grantee == Grantee::Peer(*peer)))
+    }
 }
 
 /// The event that has woken [`Tunnels::next`].
@@ -258,6 +271,7 @@ impl Tunnels {
             let is_initiator = false;
             self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Policy(policy));
             self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Stream(stream));
+            self.update_callers(rooms);
             return;
         }
         let has_expired = !policy.expired.0.is_empty();
@@ -319,17 +333,46 @@ impl Tunnels {
         let has_memory = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES;
         let mut is_begun = false;
         if has_memory
-            && let Ok(endpoint) =
-                TunnelEnd::for_frontend(open, failure, (reply.clone(), self.initiator), Instant::now())
+            && let Ok(endpoint) = TunnelEnd::for_frontend(
+                open,
+                failure.clone(),
+                (reply.clone(), self.initiator),
+                Instant::now(),
+            )
         {
             let is_initiator = true;
             let input = TunnelInput::Open(service.clone(), Box::new(endpoint));
             is_begun = self.send_to_tunnel(peer, is_initiator, input).is_some();
         }
         if !is_begun {
+            if let Some(failure) = failure {
+                failure.on_refused(Reason::Busy);
+            }
             // The frontend may have stopped waiting.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
         }
+    }
+
+    /// Hands a channel to a frontend of this node that admits the node itself.
+    pub(crate) fn open_local(
+        &self,
+        open: OpenChannel,
+        failure: &Failure,
+        rooms: &dyn RoomMembers,
+    ) -> Result<Answer, Refusal> {
+        let OpenChannel { peer, service, socket, .. } = open;
+        let offer = || {
+            let permissions = Permissions(self.permissions(&peer, rooms));
+            let socket = socket.try_clone().map_err(|_| Reason::Busy)?;
+            if !failure.set_stage(Stage::Local) {
+                return Err(Reason::Lost);
+            }
+            let calls = permissions.frontend(&service.clone().plain())?;
+            offer_call(calls, Call { peer, service: service.clone(), socket })
+        };
+        let Err(reason) = offer() else { return Ok(Answer::Done) };
+        failure.on_refused(reason);
+        Err(refusal(&peer, peer, &service, reason))
     }
 
     /// Registers a frontend's service, for `TunnelCommand::Serve`.
@@ -342,7 +385,7 @@ impl Tunnels {
         rooms: &dyn RoomMembers,
     ) -> Result<Answer, Refusal> {
         self.served.retain(|served| served.calls.is_used());
-        if self.frontend(&service).is_some() {
+        if self.frontend(&service).is_some_and(|other| !other.is_shared() || !calls.is_shared()) {
             return Err(Refusal::Tunnel(format!("'{service}' is served here already; choose another name")));
         }
         for grantee in &from {
@@ -351,6 +394,9 @@ impl Tunnels {
             {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
+        }
+        for other in self.served.iter().filter(|other| other.service == service) {
+            other.calls.on_successor();
         }
         self.served.push(ServedService { service, from, namings, calls });
         self.review(rooms);
@@ -382,43 +428,34 @@ impl Tunnels {
         if features::LEAVES.is_built && self.suspended == Some(*peer) {
             return permissions;
         }
-        let mut grant = |service: &Service, grantee: &Grantee, frontend: Option<&Arc<dyn Calls>>| {
-            if rooms.includes(grantee, peer) {
-                let count = |grants: &[(Service, Grantee)]| {
-                    grants
-                        .iter()
-                        .filter(|(granted, to)| granted == service && rooms.includes(to, peer))
-                        .count()
-                };
-                // ::1 is included unless all matching grants are for 127.0.0.1 only.
-                let includes_ipv6 = count(&self.config.grants) > count(&self.ipv4_grants);
-                permissions.push(Permission {
-                    service: service.clone(),
-                    calls: frontend.cloned(),
-                    includes_ipv6,
-                });
-            }
-        };
-        for (service, grantee) in &self.config.grants {
-            grant(service, grantee, self.frontend(service));
+        for (service, _) in self.config.grants.iter().filter(|(_, grantee)| rooms.includes(grantee, peer)) {
+            let count = |grants: &[(Service, Grantee)]| {
+                grants.iter().filter(|(granted, to)| granted == service && rooms.includes(to, peer)).count()
+            };
+            // ::1 is included unless all matching grants are for 127.0.0.1 only.
+            let includes_ipv6 = count(&self.config.grants) > count(&self.ipv4_grants);
+            let calls = self.frontend(service).cloned();
+            permissions.push(Permission { service: service.clone(), calls, includes_ipv6 });
         }
-        // The latest frontend comes first. An earlier frontend of the same service may only be finishing its
-        // channels, while its successor has other grantees.
-        for ServedService { service, from, namings, calls } in
-            self.served.iter().rev().filter(|served| served.calls.is_used())
+        for served in self.served.iter().filter(|served| served.calls.is_used() && served.admits(peer, rooms))
         {
-            let lacks_name = namings
-                .iter()
-                .any(|naming| naming.peer == *peer && rooms.validity(naming) != Validity::Holds);
-            for grantee in from {
-                // A grant to the peer by its name is paused, but a grant to its room still applies.
-                let is_paused = lacks_name && *grantee == Grantee::Peer(*peer);
-                if !is_paused {
-                    grant(service, grantee, Some(calls));
-                }
-            }
+            let calls = Some(served.calls.clone());
+            permissions.push(Permission { service: served.service.clone(), calls, includes_ipv6: false });
         }
         permissions
+    }
+
+    /// Tells each shared frontend whom it admits, of this node and the peers that have a tunnel.
+    fn update_callers(&self, rooms: &dyn RoomMembers) {
+        for served in
+            self.served.iter().filter(|served| features::REQUESTS.is_built && served.calls.is_shared())
+        {
+            let mut callers = vec![self.initiator.local];
+            callers
+                .extend(self.tunnels.iter().filter(|tunnel| !tunnel.is_initiator).map(|tunnel| tunnel.peer));
+            callers.retain(|peer| self.suspended != Some(*peer) && served.admits(peer, rooms));
+            served.calls.set_callers(callers);
+        }
     }
 
     /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
@@ -438,6 +475,7 @@ impl Tunnels {
             tunnel.inputs.try_send(TunnelInput::Policy(policy)).is_ok() && has_any
         });
         self.tunnels = tunnels;
+        self.update_callers(rooms);
     }
 
     /// Sends an input to the tunnel with a peer, which is started if there is none. `is_initiator` selects

@@ -13,7 +13,7 @@
 //! frame   kind: 1, channel: 4, value: 4
 //!         0 data       `value` bytes follow, within the channel's credit, which begins at 16,384
 //!         1 open       from the initiator; the name of a service follows, `value` bytes
-//!         2 accept     data may flow
+//!         2 accept     data may flow; only a request does not wait for this
 //!         3 credit     for `value` more bytes
 //!         4 finish     the sender has no more data
 //!         5 reset      the channel ends; `value` is a `Reason`
@@ -142,6 +142,10 @@ pub(super) struct Channel {
     /// The channel's initial and minimum window.
     pub(super) min_window: usize,
     pub(super) is_accepted: bool,
+    /// Whether data may follow the opening at once. The other end holds it until it accepts the channel.
+    pub(super) is_eager: bool,
+    /// Whether the channel has sent any data.
+    has_sent: bool,
     pub(super) has_sent_all: bool,
     pub(super) has_received_all: bool,
     /// Set once the channel is reset. Nothing more is sent or received, but unread bytes can still be read.
@@ -155,6 +159,11 @@ pub(super) struct Channel {
     /// The limit on the sum of `granted` and `unread`. It grows with the data, faster than in TCP's slow
     /// start.
     window: usize,
+    /// The window that is granted as soon as data moves again in either direction, or 0. So an idle channel holds no
+    /// memory, and still does not start slowly.
+    window_after_pause: usize,
+    /// The number of bytes that were read since the other end last released its credit.
+    burst_bytes: usize,
     /// The counts of bytes for the copies on the express stream.
     counters: CopyCounters,
 }
@@ -205,7 +214,7 @@ impl<E> Session<E> {
     }
 
     /// Handles a restart of the other end, which has lost its channels. Channels that it had not accepted
-    /// have sent no data, and are opened again.
+    /// are opened again, unless they have sent data.
     fn on_restart(&mut self) {
         self.log = SendLog { max_window: self.log.max_window, ..SendLog::default() };
         self.received = 0;
@@ -213,7 +222,7 @@ impl<E> Session<E> {
         self.partial_frame.clear();
         self.announce();
         for (channel, _) in &mut self.channels {
-            if self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
+            if self.is_initiator && !channel.is_accepted && !channel.has_sent && channel.reset.is_none() {
                 channel.wait(Admission::Waiting);
             } else {
                 channel.reset.get_or_insert(Reason::Lost);
@@ -296,6 +305,10 @@ impl<E> Session<E> {
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
             (RELEASE, Some(channel)) => {
                 channel.granted = channel.granted.saturating_sub(length);
+                // A burst like the last one is likely, and smaller ones halve what an earlier burst has earned.
+                let needed = std::mem::take(&mut channel.burst_bytes).saturating_mul(3);
+                let earned = channel.window.min(needed.max(channel.window / 2));
+                channel.window_after_pause = if earned > 2 * channel.min_window { earned } else { 0 };
                 channel.window = channel.min_window;
             }
             (FINISH, Some(channel)) => {
@@ -432,7 +445,7 @@ impl Channel {
 
     /// Returns how many bytes may be sent now.
     pub(super) fn sendable_bytes(&self, log: &SendLog) -> usize {
-        let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
+        let is_open = (self.is_accepted || self.is_eager) && !self.has_sent_all && self.reset.is_none();
         let mut sendable_bytes = log.max_window.saturating_sub(log.len()).min(log.queue_space());
         // A channel that sends little may exceed the limits by one small write, so that it is not held up by
         // the bulk data of other channels.
@@ -445,6 +458,11 @@ impl Channel {
     /// Queues bytes for the other end. They must be no more than [`Self::sendable_bytes`] allows.
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut SendLog) {
         self.credit -= bytes.len();
+        self.has_sent = true;
+        // These bytes may be a request, whose response should not have to wait for credit.
+        if self.window_after_pause > 0 {
+            self.consume(0, log);
+        }
         // Also queue a copy for the express stream, if the bytes qualify.
         self.queue_copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
@@ -504,7 +522,9 @@ impl Channel {
     /// Removes bytes that were read, and gives the other end new credit.
     pub(super) fn consume(&mut self, bytes: usize, log: &mut SendLog) {
         self.unread.drain(..bytes);
-        self.window = (self.window + 2 * bytes).min(self.max_window(log));
+        self.burst_bytes = self.burst_bytes.saturating_add(bytes);
+        let window = self.window.max(std::mem::take(&mut self.window_after_pause));
+        self.window = (window + 2 * bytes).min(self.max_window(log));
         shrink_to_window(&mut self.unread, self.window);
         let free = self.window.saturating_sub(self.memory());
         let expects_data = !self.has_received_all && self.reset.is_none();

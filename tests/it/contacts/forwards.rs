@@ -153,7 +153,8 @@ fn a_damaged_file_keeps_its_whole_lines_and_a_later_one_is_left_alone() {
     let path = format!("{STATE}/forwards");
     let text = format!("warren forwards 1\nsocks {whole} {0}\nforward {cut} {0}:2", pi.peer);
     let file = laptop.dir.file(&path, &text, 0o600);
-    let backup = laptop.run(&format!("backup {}", laptop.dir.path("copy")));
+    let backup =
+        laptop.run(&format!("backup --state-dir {} {}", laptop.dir.path(STATE), laptop.dir.path("copy")));
     assert!(backup.stderr.contains("forwards"), "{backup:?}");
     let mut node = laptop.start("thinkpad", "");
     fault(&mut node, "damaged", &file);

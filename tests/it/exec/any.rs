@@ -57,7 +57,7 @@ fn a_tag_narrows_the_choice_and_an_unserved_name_is_explained() {
     let answer = Json::parse(&dev.run(&["ask", "--any", "--tag", "gpu", "--json", "work"]).stdout);
     assert_eq!(answer.text("peerId"), members[1].node.peer);
     assert_fails(
-        &dev.run(&["ask", "--any", "rest"]),
+        &dev.run(&["ask", "--any", "--timeout", "2", "rest"]),
         1,
         &["no device serves 'rest'", "one does not serve it"],
     );

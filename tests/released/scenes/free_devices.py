@@ -52,7 +52,9 @@ def any_device(warren: Warren, facts: Facts) -> None:
     until("the service", lambda: warren.run(*ask, pi.id, "upper").returncode == 0)
 
     for options in "upper", "upper --tag camera --room family", "upper --tag missing", "nothing":
-        done = warren.run(*ask, "--any", *options.split(), given="hello")
+        # A request waits until its timeout for a device that fits.
+        timeout = "3" if options.endswith(("missing", "nothing")) else "60"
+        done = warren.run(*ask, "--any", "--timeout", timeout, *options.split(), given="hello")
         facts.note(f"exit after ask --any {options}", done.returncode)
         facts.note(f"output of ask --any {options}", *done.stdout.splitlines())
     facts.fields("ask --any --json", json.loads(warren.run(*ask, "--any", "--json", "upper", given="hello").stdout))

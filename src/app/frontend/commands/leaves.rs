@@ -41,6 +41,7 @@ pub(super) const APPROVE: Row = command("approve", approve)
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .takes(&[
         option("room", "name", "name of the room; the value is then the subject alone").json_field("room"),
+        option("wait", "time", "wait up to this time until all leaves have it, and otherwise fail"),
         operand("value", "room and subject, as plant/all/config").json_field("value"),
     ])
     .answer_lines(rollout_lines)

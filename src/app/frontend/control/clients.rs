@@ -26,6 +26,7 @@ use crate::{
         json::{self, Reading, UpgradeLine},
         json_lines::{self, Carrier, LineSource},
         limits,
+        requests::Requests,
         stdio::{Line, Lines, Output},
         terminal,
     },
@@ -54,16 +55,20 @@ pub(super) struct Clients {
     /// The clients that speak JSON lines. A future returns its client if that asks for an upgrade.
     lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
     upgraded: FuturesUnordered<future::Boxed<()>>,
+    requests: Arc<Requests>,
     /// Until when new clients wait for a place, if one has had to wait since the last was admitted.
     waits_until: Option<Instant>,
 }
 
 impl Clients {
     pub(super) fn new(capacity: Capacity) -> Self {
+        let (requests, calls) = Requests::new();
         Clients {
             slots: Arc::new(Slots::new(capacity)),
             lines: FuturesUnordered::new(),
-            upgraded: FuturesUnordered::new(),
+            // The calls of peers are served like one more client.
+            upgraded: FuturesUnordered::from_iter([Box::pin(calls) as future::Boxed<()>]),
+            requests,
             waits_until: None,
         }
     }
@@ -108,13 +113,14 @@ impl Clients {
     fn poll(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(client)) = self.lines.poll_next_unpin(cx) {
             match client {
-                Some(client) if self.upgraded.len() < CONTROL_UPGRADES => self.upgraded.push(client.serve()),
+                Some(client) if self.upgraded.len() <= CONTROL_UPGRADES => {
+                    self.upgraded.push(client.serve(self.requests.clone()))
+                }
                 Some(client) => {
-                    let count = self.upgraded.len();
                     refuse(
                         &client.stream,
                         &format!(
-                            "there are {count} clients already that forward, serve or call; try again later"
+                            "there are {CONTROL_UPGRADES} clients already that forward, serve or call; try again later"
                         ),
                     );
                 }
@@ -234,7 +240,7 @@ struct Upgraded {
 }
 
 impl Upgraded {
-    fn serve(self) -> future::Boxed<()> {
+    fn serve(self, requests: Arc<Requests>) -> future::Boxed<()> {
         if features::HAS_ATTACHING && self.line.is_chat() {
             Box::pin(terminal::serve_attached(self.line.into_fields(), self.stream, self.handle))
         } else if features::EXEC.is_built && self.line.is_any() {
@@ -242,7 +248,7 @@ impl Upgraded {
         } else if features::EXEC.is_built && self.line.is_runner() {
             Box::pin(runners::serve_attached(self.line.into_fields(), self.stream.into(), self.handle))
         } else if features::HAS_TUNNELS {
-            Box::pin(upgraded::serve(self.line, self.stream.into(), self.handle))
+            Box::pin(upgraded::serve(self.line, self.stream.into(), requests, self.handle))
         } else {
             Box::pin(async {})
         }
@@ -252,7 +258,8 @@ impl Upgraded {
 /// Serves one local client until it disconnects or the node stops.
 pub(crate) async fn serve_client(stream: UnixStream, handle: Handle) {
     if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
-        future::or(handle.ended(), client.serve()).await;
+        let (requests, calls) = Requests::new();
+        future::or(handle.ended(), future::or(client.serve(requests), calls)).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Serves a client of the control socket after an [`Upgrade`].
 //!
 //! Such a client no longer sends commands. It opens one channel, forwards a port, offers a service to peers,
-//! or makes a single query. The client side is in `ctl::forward`, `ctl::requests` and `ctl::fleet`.
+//! or makes a single query. The client side is in `ctl::forward`, `ctl::ask`, `ctl::requests` and `ctl::fleet`.
 
 use std::{
     future::poll_fn,
@@ -15,26 +15,27 @@ use socket2::Socket;
 
 use crate::{
     app::frontend::{
-        jobs::dispatch::Dispatcher,
         json::{self, Upgrade, UpgradeLine},
         passing,
+        requests::{self, Requests},
     },
     base::{features, model::PeerName},
     engine::{
         api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         proxy,
-        settings::{Audience, Grantee, Port, Service, lan_service::LanService, naming::Naming},
+        settings::{Audience, Port, Service, lan_service::LanService, naming::Naming},
     },
     net::transport::readiness::PolledSocket,
 };
 
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket.
-pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, handle: Handle) {
+pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, requests: Arc<Requests>, handle: Handle) {
     let passes_sockets = line.offers_sockets();
     let serves_all_users = line.is_for_all_users();
     let socket = Arc::new(socket.into());
-    let mut client = UpgradedClient { socket, handle, passes_sockets, serves_all_users, peer_alias: None };
+    let mut client =
+        UpgradedClient { socket, requests, handle, passes_sockets, serves_all_users, peer_alias: None };
     if !features::EXEC.is_built && (line.is_any() || line.is_runner()) {
         return client.answer(&Err(Refusal::NotBuilt(features::EXEC.noun)));
     }
@@ -49,6 +50,7 @@ pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, handle: Handle) {
 
 struct UpgradedClient {
     socket: Arc<Socket>,
+    requests: Arc<Requests>,
     handle: Handle,
     /// Whether the client passes its own sockets. See [`UpgradeLine::offers_sockets`].
     passes_sockets: bool,
@@ -84,8 +86,8 @@ impl UpgradedClient {
                 let peer = self.resolve(peer).await?;
                 return self.forward(peer, service, listen).await;
             }
-            Upgrade::Serve(service, from) => {
-                let calls = self.pass_calls(service, from, namings);
+            Upgrade::Serve(..) | Upgrade::Answer(..) | Upgrade::Request => {
+                let calls = self.pass_calls(upgrade, namings);
                 let passed = features::run_if(|| features::REQUESTS.is_built, calls).await;
                 return passed.unwrap_or(Err(Refusal::NotBuilt(features::REQUESTS.noun)));
             }
@@ -158,17 +160,20 @@ impl UpgradedClient {
         }
     }
 
-    /// Offers a service to the peers in `from`, and passes each call to the client as a socket.
-    async fn pass_calls(
-        &self,
-        service: Service,
-        from: Vec<Grantee>,
-        namings: Vec<Naming>,
-    ) -> Result<(), Refusal> {
+    /// Passes the calls of peers to a client that serves them, or the client's requests to peers.
+    async fn pass_calls(&self, upgrade: Upgrade, namings: Vec<Naming>) -> Result<(), Refusal> {
         let client = self.watch()?;
-        let mut dispatcher = Dispatcher::register(&self.handle, service, from, namings).await?;
-        self.answer(&Ok(Answer::Done));
-        dispatcher.pass_calls(&client).await;
+        let confirm = || self.answer(&Ok(Answer::Done));
+        let uses_lanes = matches!(upgrade, Upgrade::Answer(..));
+        if let Upgrade::Serve(service, from) | Upgrade::Answer(service, from) = upgrade {
+            return self
+                .requests
+                .workers
+                .serve_process(client, (service, from, namings), uses_lanes, &confirm, &self.handle)
+                .await;
+        }
+        confirm();
+        requests::send_requests(client, &self.requests, &self.handle).await;
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Asks the local node for a free device, for `warren exec`, `warren hold` and `warren ask --any`. The node's side is
+//! Asks the local node for a free device, for `warren exec` and `warren hold`. The node's side is
 //! `jobs::search`.
 
 use std::{
@@ -29,7 +29,7 @@ pub(in crate::app::frontend) struct Query {
     pub(in crate::app::frontend) service: String,
     /// The value of `--control`.
     control: Option<String>,
-    room: Option<Room>,
+    pub(super) room: Option<Room>,
     pub(in crate::app::frontend) tags: Vec<String>,
     /// The name or peer ID of the one device to use.
     pub(in crate::app::frontend) device: Option<String>,

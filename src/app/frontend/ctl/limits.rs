@@ -27,9 +27,6 @@ const _: () = assert!(SEND_MESSAGES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() 
 /// Polling interval of a client that waits for its node to return, or for the node's state to change.
 pub(crate) const NODE_RETRY: Duration = Duration::from_millis(250);
 
-/// Maximum size of a request or a response. Larger data should be sent as a file.
-pub(crate) const REQUEST_BYTES: usize = 1024 * 1024;
-
 /// Maximum length of a line from a remote node with `warren ctl --peer`. With `--all` the limit is an eighth
 /// of this. Hostile JSON takes 60 times its size when parsed.
 pub(crate) const FLEET_LINE_BYTES: usize = 1024 * 1024;

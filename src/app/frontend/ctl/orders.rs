@@ -19,7 +19,7 @@ use super::{
     job::Job,
     limits, listing, mail, mainline,
     outcome::{self, Outcome},
-    ping, print, print_notes, recovery, send, session, transfers,
+    ping, print, print_notes, recovery, rollout, send, session, transfers,
     version::{self, Release},
 };
 use crate::{
@@ -69,21 +69,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
-    match name {
-        "overview" => return overview(&job),
-        "send" if features::ROOMS.is_built => return send::run(&job),
-        "listen" if features::ROOMS.is_built => return listen(&job),
-        "ping" => return ping::run(&job),
-        "quit" if job.node.is_local() && !job.has("yes") => {
-            session::confirm_stop(&|| job.node.connect(), job.is_json)?;
-        }
-        "search" if features::HISTORY.is_built => return export::search(&job),
-        "export" if features::HISTORY.is_built => return export::export(&job),
-        "msg" if features::MAIL.is_built => return mail::send(&job),
-        "send-file" if features::TRANSFERS.is_built => return transfers::send(&job),
-        "recover" if features::PRIVATE.is_built => return recovery::recover(&job),
-        "recovery-code" if features::PRIVATE.is_built => return recovery::make_code(&job),
-        _ => {}
+    if name == "quit" && job.node.is_local() && !job.has("yes") {
+        session::confirm_stop(&|| job.node.connect(), job.is_json)?;
+    }
+    if let Some(run) = own_implementation(name, &job) {
+        return run(&job);
     }
     let json_name = json_command_name(name, &job)?;
     let (UserCommand { command, answer_context }, mut command_json) = job.build_command(json_name)?;
@@ -140,6 +130,26 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+type Implementation = fn(&Job<'_>) -> Result<(), CtlError>;
+
+/// Returns the function of a command that is more than one request and its answer.
+fn own_implementation(name: &str, job: &Job<'_>) -> Option<Implementation> {
+    Some(match name {
+        "overview" => overview,
+        "send" if features::ROOMS.is_built => send::run,
+        "listen" if features::ROOMS.is_built => listen,
+        "ping" => ping::run,
+        "search" if features::HISTORY.is_built => export::search,
+        "export" if features::HISTORY.is_built => export::export,
+        "msg" if features::MAIL.is_built => mail::send,
+        "send-file" if features::TRANSFERS.is_built => transfers::send,
+        "rollout" if features::LEAVES.is_built && job.has("wait") => rollout::wait,
+        "recover" if features::PRIVATE.is_built => recovery::recover,
+        "recovery-code" if features::PRIVATE.is_built => recovery::make_code,
+        _ => return None,
+    })
 }
 
 /// Sends a command to the node, and returns its answer.

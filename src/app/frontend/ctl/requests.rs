@@ -1,17 +1,17 @@
-//! Implements `warren serve`, which runs a command for each request of a peer, and its client `warren ask`.
+//! Implements `warren serve`, which runs a command for each request of a peer.
 //!
-//! A channel carries one request and one response. Each consists of a line with the length of the payload in
-//! decimal, followed by the payload. A response can be a line `error TEXT` instead. So a command never sees
-//! half a request, and a caller never sees half a response.
+//! Each worker thread gets a lane from the node, and answers the requests that arrive on it. docs/reference/json.md
+//! has their format.
 
 use std::{
     fs::File,
-    io::{self, IsTerminal, Read, Seek, Write},
+    io::{self, IsTerminal, Seek, Write},
     net::Shutdown,
     os::{
         fd::{AsFd, BorrowedFd},
         unix::net::UnixStream,
     },
+    pin::pin,
     sync::Arc,
     thread,
     time::{Duration, Instant},
@@ -25,41 +25,28 @@ use rustix::{
     net::SendFlags,
     process::{self, Pid, WaitOptions},
 };
+use smol::future::{block_on, or};
 
 use super::{
-    CtlError,
-    any::{self, Query},
-    client::{ControlClient, ThrottlingWatch, limit_first_answer},
-    connect,
-    fleet::ask_each,
-    forward::{node, reconnect},
-    limits,
-    own_node::Start,
+    CtlError, connect,
+    forward::reconnect,
     print_progress,
     pubsub::{number, parse_timeout},
+    version::Release,
 };
 use crate::{
     app::{
-        cli::{Ask, Serve},
+        cli::Serve,
         frontend::{
-            json::{self, Object, Reading, Upgrade, value::string},
+            json::{Reading, Upgrade, value::string},
             passing,
             text::printable,
         },
     },
-    base::{
-        features,
-        model::{
-            PeerName,
-            limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
-        },
-        on_thread,
-        signals::Signals,
-        spawn::Spawn,
-        standard_streams::{print_error, waiting, write},
-    },
+    base::{on_thread, signals::Signals, spawn::Spawn, standard_streams::print_error},
     engine::{
         limits::DELIVERY_LOOK,
+        requests,
         settings::{Grantee, Service},
         tunnels::limits::TUNNEL_CHANNELS,
     },
@@ -71,136 +58,7 @@ const REQUEST_JOBS: usize = 16;
 
 /// Default time that `warren serve` waits for a request and for its command. `warren ask` waits twice as
 /// long, since a request may be queued.
-const REQUEST_SECONDS: usize = 30;
-
-/// Sends one request, and prints the response.
-pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
-    let is_any = args.any || !args.tag.is_empty() || args.room.is_some();
-    if is_any && !features::EXEC.is_built {
-        return Err(CtlError::Usage(format!("this warren was built without {}", features::EXEC.noun)));
-    }
-    // With `--all` or `--any`, the only operand is the name of the service, although it was parsed as `peer`.
-    let (peer, name): (Option<PeerName>, _) = match (args.all, args.any, &args.name) {
-        _ if is_any && !args.any => return Err(CtlError::Usage("--tag and --room need --any".into())),
-        (true, false, None) | (false, true, None) => (None, &args.peer),
-        (false, false, Some(name)) => (Some(args.peer.parse()?), name),
-        _ => {
-            return Err(CtlError::Usage(
-                "give a peer and the name of a service, or --all and the name, or --any and the name".into(),
-            ));
-        }
-    };
-    let service = Service::named(name).map_err(CtlError::Usage)?;
-    let time = parse_timeout(args.timeout, 2 * REQUEST_SECONDS)?;
-    limit_first_answer(Some(time));
-    let mut request = Vec::new();
-    if !io::stdin().is_terminal() {
-        let input = io::stdin().take(limits::REQUEST_BYTES as u64 + 1).read_to_end(&mut request);
-        input
-            .and_then(check_length)
-            .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
-    }
-    if features::EXEC.is_built && is_any {
-        let query = Query::new(name, args.control.clone(), args.room.as_deref(), &args.tag)?;
-        return ask_any(&query, &request, time, args.json);
-    }
-    let Some(peer) = peer else { return ask_all(args.control, service, request.into(), time, args.json) };
-    let client = node(args.control, &args.bootstrap, start)?.0;
-    let _waiting = waiting(&format_args!("the response of {}", args.peer));
-    let response = exchange(client, peer, service, &request, time);
-    if args.json {
-        return print_progress(&in_json(&response)).and(response.map(drop));
-    }
-    write(response?).map_err(CtlError::Stdio)
-}
-
-fn in_json(response: &Result<Vec<u8>, CtlError>) -> String {
-    match response {
-        Ok(bytes) => json::payload(Object::event("ok"), bytes).line(),
-        Err(e) => json::error(None, None, "tunnel", &e.to_string()),
-    }
-}
-
-/// Sends a request to the first device that is free to serve it, and prints the response. The request is never
-/// repeated, because the device may have acted on it.
-fn ask_any(query: &Query, request: &[u8], time: Duration, is_json: bool) -> Result<(), CtlError> {
-    let deadline = Deadline { at: Instant::now() + time, watched: None };
-    let mut peer = None;
-    let response = query.claim(Some(time), &mut |_| {}).and_then(|device| {
-        let _watch =
-            ThrottlingWatch::begin(device.node_socket, device.peer.parse()?, &device.name, print_error);
-        peer = Some(device.peer);
-        let socket = device.socket.as_fd();
-        // If the write fails, the response explains why the request was not accepted.
-        let _ = deadline.write(socket, &encode_message(request));
-        let response = deadline.read_message(socket, Vec::new());
-        if response.is_err() {
-            device.work.report_failure();
-        }
-        response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", query.service, device.name)))
-    });
-    if is_json {
-        let line = Object::continued(in_json(&response)).maybe("peerId", peer.as_ref()).line();
-        return print_progress(&line).and(response.map(drop));
-    }
-    write(response.map_err(|e| any::print_details(e, print_error))?).map_err(CtlError::Stdio)
-}
-
-/// Sends a request to each other node of the fleet, and prints each response below the node's name.
-fn ask_all(
-    control: Option<String>,
-    service: Service,
-    request: Arc<[u8]>,
-    time: Duration,
-    is_json: bool,
-) -> Result<(), CtlError> {
-    // `false`: if no fleet is configured, do not fall back on the members of all rooms.
-    let fleet = connect(control.clone())?.fleet(false)?;
-    // The first node of the list is the local one.
-    let others = fleet.list("nodes").get(1..).unwrap_or_default();
-    if others.is_empty() {
-        return Err(CtlError::Failed(
-            "the fleet has no other device; check --fleet and 'warren members'".into(),
-        ));
-    }
-    let ask = move |peer: String| {
-        exchange(connect(control)?, peer.parse()?, service, &request, time + limits::FLEET_GRACE)
-    };
-    ask_each(others, time, ask, &|node, name, response| {
-        if is_json {
-            return json::fleet_answer(node.text("peerId"), &in_json(response));
-        }
-        let words = response
-            .as_ref()
-            .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());
-        format!("{name}\n    {}", printable(&words))
-    })
-}
-
-/// Opens a channel to the peer's service, sends the request, and returns the response.
-fn exchange(
-    mut client: ControlClient,
-    peer: PeerName,
-    service: Service,
-    request: &[u8],
-    time: Duration,
-) -> Result<Vec<u8>, CtlError> {
-    let deadline = Deadline { at: Instant::now() + time, watched: None };
-    let service_label = format!("'{service}' at {peer}");
-    let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), &peer.to_string(), print_error);
-    client.open(peer, service, time).map_err(|e| match e {
-        // Use exit code 1, as for a late response, since the local node works.
-        CtlError::PeerSilent { .. } => CtlError::Failed(e.to_string()),
-        e => e,
-    })?;
-    let channel = client.into_stream()?;
-    let socket = channel.get_ref().as_fd();
-    // If the write fails, the response explains why the request was not accepted.
-    let _ = deadline.write(socket, &encode_message(request));
-    deadline
-        .read_message(socket, channel.buffer().to_vec())
-        .map_err(|e| CtlError::Failed(format!("{service_label}: {e}")))
-}
+pub(super) const REQUEST_SECONDS: usize = 30;
 
 /// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no
 /// permission.
@@ -260,8 +118,8 @@ impl Callers {
     }
 }
 
-/// Implements `warren serve`: answers requests until a signal arrives. Running commands are killed at that
-/// signal, and when the node stops.
+/// Implements `warren serve`: answers requests until a signal arrives, and then finishes those that it has.
+/// Running commands are killed at a second signal, and when the node stops.
 pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
     let service = Service::named(&args.name).map_err(CtlError::Usage)?;
     if args.from.is_empty() || args.command.is_empty() {
@@ -274,7 +132,8 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     let time = parse_timeout(args.timeout.clone(), REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
-        let upgrade = Upgrade::Serve(service.clone(), callers.current_grantees(&args)?);
+        client.require(Release::Current)?;
+        let upgrade = Upgrade::Answer(service.clone(), callers.current_grantees(&args)?);
         client.serve(&upgrade, &callers.namings).map(|_| client)
     };
     let mut next_client = Some(offer()?);
@@ -283,24 +142,14 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     print_progress(&format!("serving {}", args.name))?;
     while let Some(client) = next_client {
         let node = client.into_stream()?.into_inner();
-        let server = Arc::new(Server { node, command: args.command.clone(), time, spawn });
-        let mut workers = Vec::new();
-        for _ in 0..jobs {
-            let server = server.clone();
-            workers.push(on_thread::begin(move || server.answer_in_turn()).map_err(setup_error)?);
-        }
-        // Wait for a signal, or for the first worker to end because the node has gone.
-        let node_has_gone = async {
-            drop((&mut workers[0]).await);
-            false
+        let server = Server {
+            node,
+            abort: io::pipe().map_err(setup_error)?,
+            command: args.command.clone(),
+            time,
+            spawn,
         };
-        let is_stopped =
-            smol::future::block_on(smol::future::or(signals.next().map(|()| true), node_has_gone));
-        // The socket may be closed already. Each worker notices the shutdown, and returns an error.
-        let _ = server.node.shutdown(Shutdown::Both);
-        for worker in workers {
-            drop(smol::future::block_on(worker));
-        }
+        let is_stopped = server.run_workers(jobs, &signals).map_err(setup_error)?;
         let has_signal = || signals.take();
         next_client = if is_stopped { None } else { reconnect(&mut offer, &has_signal) };
     }
@@ -309,8 +158,10 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
 
 /// State shared by the worker threads of `warren serve`.
 struct Server {
-    /// The upgraded control connection, over which the node passes a socket for each request.
+    /// The upgraded control connection, over which the node passes a lane to each worker.
     node: UnixStream,
+    /// A pipe that gets a byte when the running commands are to be killed.
+    abort: (io::PipeReader, io::PipeWriter),
     command: Vec<String>,
     /// The time limit for each step: reading the request, running the command, and writing the response.
     time: Duration,
@@ -318,35 +169,62 @@ struct Server {
 }
 
 impl Server {
+    /// Answers requests until the node has gone, or a signal has arrived. Returns whether it was a signal.
+    fn run_workers(self, jobs: usize, signals: &Signals) -> io::Result<bool> {
+        let server = Arc::new(self);
+        let mut workers = Vec::new();
+        for _ in 0..jobs {
+            let server = server.clone();
+            workers.push(on_thread::begin(move || server.answer_in_turn())?);
+        }
+        let mut all_ended = pin!(async {
+            for worker in workers {
+                drop(worker.await);
+            }
+            false
+        });
+        let mut wait = || block_on(or(signals.next().map(|()| true), all_ended.as_mut()));
+        if !wait() {
+            return Ok(false);
+        }
+        // The node then closes each lane as soon as that is idle. The socket may be closed already.
+        let _ = server.node.shutdown(Shutdown::Write);
+        if wait() {
+            (&server.abort.1).write_all(b"!")?;
+            let _ = server.node.shutdown(Shutdown::Both);
+            block_on(all_ended);
+        }
+        Ok(true)
+    }
+
     /// Answers requests one at a time, until the connection to the node closes.
     fn answer_in_turn(&self) -> io::Result<()> {
         loop {
-            // One byte asks the node for one request.
+            // One byte asks the node for a lane.
             (&self.node).write_all(b"\n")?;
-            let mut peer = [0; PEER_ID_CHARS];
-            let mut sockets = Vec::new();
-            let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
-            // No socket arrives if the node has stopped, in which case the next write fails, or if this
-            // process has too many open files.
-            if let Some(socket) = sockets.first() {
-                self.answer(&String::from_utf8_lossy(&peer[..length]), socket.as_fd());
+            let mut lanes = Vec::new();
+            // No socket arrives if this process has too many open files.
+            if passing::take(self.node.as_fd(), &mut [0], &mut lanes)? == 0 {
+                return Ok(());
             }
+            while lanes.first().is_some_and(|lane| self.answer(lane.as_fd()).is_ok()) {}
         }
     }
 
-    fn answer(&self, peer: &str, socket: BorrowedFd<'_>) {
+    /// Waits for a request on a lane, and answers it. After an error, the lane cannot be used any more.
+    fn answer(&self, lane: BorrowedFd<'_>) -> io::Result<()> {
         let deadline =
-            || Deadline { at: Instant::now() + self.time, watched: Some([self.node.as_fd(), socket]) };
-        let request = deadline().read_message(socket, Vec::new());
-        let response = match request.and_then(|request| self.run(peer, &request, &deadline())) {
-            Ok(output) => encode_message(&output),
+            |time| Deadline { at: Instant::now().checked_add(time), lane, abort: self.abort.0.as_fd() };
+        deadline(Duration::MAX).wait(lane, PollFlags::IN)?;
+        let (peer, request) = deadline(self.time).read_request()?;
+        let response = match self.run(&peer, &request, &deadline(self.time)) {
+            Ok(output) => [format!("{}\n", output.len()).as_bytes(), &output].concat(),
             Err(e) => {
                 print_error(&format!("a request of {peer} has failed: {e}"));
                 format!("error {e}\n").into_bytes()
             }
         };
-        // The caller may have stopped waiting.
-        let _ = deadline().write(socket, &response);
+        deadline(self.time).write(lane, &response)
     }
 
     /// Runs the command with the request as its input. Returns its output if it succeeds.
@@ -379,12 +257,12 @@ impl Server {
     }
 }
 
-/// Blocking I/O with an absolute deadline, however slowly the bytes arrive. An operation also fails if the
-/// other end of a watched socket closes.
+/// Blocking I/O with an absolute deadline, however slowly the bytes arrive. An operation also fails if the node
+/// closes the lane, or the commands are to be killed.
 struct Deadline<'a> {
-    at: Instant,
-    /// The server's connection to the node, and the caller's socket. `None` in the client.
-    watched: Option<[BorrowedFd<'a>; 2]>,
+    at: Option<Instant>,
+    lane: BorrowedFd<'a>,
+    abort: BorrowedFd<'a>,
 }
 
 impl Deadline<'_> {
@@ -396,7 +274,7 @@ impl Deadline<'_> {
         output: &mut Vec<u8>,
     ) -> io::Result<process::WaitStatus> {
         while self.read(pipe, output)? {
-            check_length(output.len())?;
+            requests::check_length(output.len()).map_err(io::Error::other)?;
         }
         // Poll, since the kernels of routers lack pidfd. A process exits within microseconds of the end of
         // its output, unless it closed the output itself.
@@ -412,27 +290,18 @@ impl Deadline<'_> {
         }
     }
 
-    /// Reads a request or a response, and returns its payload. `bytes` holds what was read already.
-    fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-        loop {
-            // The first line, a length or an error, has to end within `COMMAND_WORD_BYTES`.
-            let head = &bytes[..bytes.len().min(COMMAND_WORD_BYTES)];
-            if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
-                let line = String::from_utf8_lossy(&head[..end]);
-                // A line that is not a number is an error, normally one that the other end reports.
-                let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");
-                let length =
-                    line.parse().map_err(|_| io::Error::other(why.to_owned())).and_then(check_length)?;
-                if let Some(payload) = bytes[end + 1..].get(..length) {
-                    return Ok(payload.to_vec());
-                }
-            } else {
-                check_length(bytes.len())?;
-            }
-            if !self.read(socket, &mut bytes)? {
-                return Err(io::Error::other("the connection was lost"));
+    /// Reads a request from the lane. Returns the caller's peer ID and the payload.
+    fn read_request(&self) -> io::Result<(String, Vec<u8>)> {
+        let mut bytes = Vec::new();
+        while self.read(self.lane, &mut bytes)? {
+            let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else { continue };
+            let head = String::from_utf8_lossy(&bytes[..end]);
+            let (peer, length) = head.split_once(' ').unwrap_or_default();
+            if let Some(payload) = bytes[end + 1..].get(..length.parse().map_err(io::Error::other)?) {
+                return Ok((peer.into(), payload.to_vec()));
             }
         }
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 
     /// Reads some bytes, and appends them. Returns `false` at the end of the file.
@@ -452,15 +321,14 @@ impl Deadline<'_> {
         Ok(())
     }
 
-    /// Waits until `file` is ready for `flags`. Fails at the deadline, or if a watched socket's peer closes.
+    /// Waits until `file` is ready for `flags`.
     fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
-        while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
-            // Without watched sockets, these two entries are placeholders, and are cut off below.
-            let [node, caller] =
-                self.watched.unwrap_or([file; 2]).map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::RDHUP));
-            let mut files = [PollFd::from_borrowed_fd(file, flags), node, caller];
-            let files = &mut files[..if self.watched.is_some() { 3 } else { 1 }];
-            match rustix::event::poll(files, Timespec::try_from(rest).ok().as_ref()) {
+        while self.at.is_none_or(|at| Instant::now() <= at) {
+            let rest =
+                self.at.and_then(|at| Timespec::try_from(at.saturating_duration_since(Instant::now())).ok());
+            let watched = [(file, flags), (self.lane, PollFlags::RDHUP), (self.abort, PollFlags::IN)];
+            let mut files = watched.map(|(file, flags)| PollFd::from_borrowed_fd(file, flags));
+            match rustix::event::poll(&mut files, rest.as_ref()) {
                 Ok(0) | Err(Errno::INTR) => {}
                 Ok(_) if files[1..].iter().any(|file| !file.revents().is_empty()) => {
                     return Err(io::Error::other("the caller has left, or the service ends"));
@@ -470,21 +338,6 @@ impl Deadline<'_> {
         }
         Err(io::Error::other("it takes longer than --timeout allows"))
     }
-}
-
-/// Encodes a request or a response.
-fn encode_message(payload: &[u8]) -> Vec<u8> {
-    [format!("{}\n", payload.len()).as_bytes(), payload].concat()
-}
-
-fn check_length(length: usize) -> io::Result<usize> {
-    if length > limits::REQUEST_BYTES {
-        return Err(io::Error::other(format!(
-            "a request or response has at most {} bytes",
-            limits::REQUEST_BYTES
-        )));
-    }
-    Ok(length)
 }
 
 /// Parses an option's value as a number from 1 to `most`.

@@ -23,7 +23,7 @@ use crate::{
     base::{files::os_text, logs, on_thread, spawn::Spawn},
     engine::{
         api::{Answer, Handle, Refusal, boards::BoardEvent},
-        settings::{Config, ControlSocket, IdentitySource, Service},
+        settings::{Config, ControlSocket, IdentitySource},
     },
     net::transport::readiness::PolledSocket,
 };
@@ -98,7 +98,7 @@ pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output =
     let spawn = if config.no_runner { None } else { SPAWN.get() };
     async move {
         let Some(spawn) = spawn else { return };
-        let Ok(mut dispatcher) = register(&handle).await else { return };
+        let Ok(mut dispatcher) = Dispatcher::register(&handle).await else { return };
         let start = || {
             start(*spawn, dir.as_ref(), settings)
                 .inspect_err(|e| logs::warn!("cannot start the runner of jobs: {e}"))
@@ -108,12 +108,12 @@ pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output =
         loop {
             let mut first = None;
             if !std::mem::take(&mut is_wanted) {
-                let Some(call) = dispatcher.next_pooled().await else { return };
+                let Some(call) = dispatcher.next_call().await else { return };
                 first = Some(call);
             }
             // A runner that dies in a job is replaced at once, because its successor removes what is left of that job.
             while let Ok(runner) = start()
-                && dispatcher.pass_calls_from(first.take(), &runner).await
+                && dispatcher.pass_calls(first.take(), &runner).await
             {}
         }
     }
@@ -129,7 +129,7 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
         // The runner may be gone.
         let _ = runner.get_ref().send((answer.line() + "\n").as_bytes());
     };
-    let Ok(mut dispatcher) = register(&handle).await else {
+    let Ok(mut dispatcher) = Dispatcher::register(&handle).await else {
         let why =
             "the node has a runner already; start the node with --no-runner, and only one 'warren runner'";
         return answer(Err(Refusal::Tunnel(why.into())));
@@ -138,13 +138,8 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
     let shares_key = settings.is_unconfined && (user == 0 || user == process::geteuid().as_raw());
     handle.report_board_event(BoardEvent::RunnerAttached { shares_key }).await;
     answer(Ok(Answer::Done));
-    dispatcher.pass_calls(&runner).await;
+    dispatcher.pass_calls(None, &runner).await;
     handle.report_board_event(BoardEvent::RunnerDetached).await;
-}
-
-/// Offers the service for jobs. Only permissions from the configuration and the stored list apply to it.
-async fn register(handle: &Handle) -> Result<Dispatcher, Refusal> {
-    Dispatcher::register(handle, Service::Exec, Vec::new(), Vec::new()).await
 }
 
 /// Returns the path by which this program can start itself.

@@ -48,6 +48,7 @@ use crate::{
             Handle, Reason, Refusal,
             boards::{BoardEvent, Scope},
         },
+        requests::{self, PAUSES, RequestStream, framed::Framed},
         settings::Service,
     },
     net::transport::readiness::PolledSocket,
@@ -61,7 +62,6 @@ const REFRESH: Duration = Duration::from_millis(500);
 const FAILURE_WINDOW: Duration = Duration::from_secs(30);
 
 struct Search {
-    client: PolledSocket,
     handle: Handle,
     service: Service,
     scope: Scope,
@@ -70,6 +70,8 @@ struct Search {
     pool: Pool,
     /// The open calls. Dropping one closes it.
     attempts: Vec<(PeerId, Boxed<Step>)>,
+    /// Whether the search has ended because no device can help at present.
+    is_hopeless: bool,
 }
 
 /// The result of waiting for a device's next word.
@@ -89,25 +91,83 @@ enum Event {
 /// Serves the upgrade `any`, until the client has finished with its device or disconnects.
 pub(in crate::app::frontend) async fn serve(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(client) = PolledSocket::new(Arc::new(socket.into())) else { return };
-    let Parsed { service, scope, hold, wanted } = match parse(&upgrade) {
-        Ok(parsed) => parsed,
+    let mut search = match parse(&upgrade) {
+        Ok(wish) => Search::new(wish, handle),
         Err(why) => return write(&client, json::error(Some("upgrade"), Some("0"), "bad_value", &why)),
     };
-    let pool = Pool::new(wanted, Instant::now());
-    let mut search = Search { client, handle, service, scope, hold, pool, attempts: Vec::new() };
-    if let Err(refusal) = search.run().await {
-        write(&search.client, json::answer_line("upgrade", Some("0"), &Err(refusal)));
+    match search.run(Some(&client)).await {
+        Ok(Some((peer, call))) => _ = search.hand_over(peer, call, &client).await,
+        Ok(None) => {}
+        Err(refusal) => write(&client, json::answer_line("upgrade", Some("0"), &Err(refusal))),
     }
 }
 
-struct Parsed {
-    service: Service,
-    scope: Scope,
+/// Claims a worker for a request, and returns the stream to it with the name of its device. While no device serves
+/// the name, this searches again.
+pub(in crate::app::frontend) async fn claim_worker(
+    wish: &Wish,
+    request: &requests::Request<'_>,
+    handle: &Handle,
+) -> Result<(RequestStream, String), Refusal> {
+    let mut pause = PAUSES.first;
+    let mut obstacle = None;
+    loop {
+        let mut search = Search::new(wish.clone(), handle.clone());
+        match timeout(request.time_left(), search.run(None)).await {
+            Some(Ok(Some((peer, call)))) => {
+                call.request(Request::Claim);
+                let mut stream =
+                    RequestStream::new(peer, search.service, Framed::new(call.socket), call.failure);
+                stream.tags = Some(call.greeting.tags);
+                return Ok((stream, search.pool.name_of(&peer).into()));
+            }
+            Some(Err(refusal)) if !search.is_hopeless || !request.pause(&mut pause).await => {
+                return Err(refusal);
+            }
+            Some(result) => obstacle = result.err(),
+            None => {
+                if let Some(refusal) = obstacle
+                    && !search.pool.is_queued()
+                {
+                    return Err(refusal);
+                }
+                let seconds = wish.wanted.wait.unwrap_or_default().as_secs();
+                let why = format!("gave up after {seconds} s of waiting for {}", search.pool.describe_wait());
+                return Err(Refusal::Tunnel(why));
+            }
+        }
+    }
+}
+
+/// What a client looks for.
+#[derive(Clone)]
+pub(in crate::app::frontend) struct Wish {
+    pub(in crate::app::frontend) service: Service,
+    pub(in crate::app::frontend) scope: Scope,
     hold: Option<(PeerId, u64)>,
     wanted: Wanted,
 }
 
-fn parse(upgrade: &JsonValue) -> Result<Parsed, String> {
+impl Wish {
+    /// Reads the head of a request that may wait for so long.
+    pub(in crate::app::frontend) fn of_request(head: &JsonValue, wait: Duration) -> Result<Self, String> {
+        let mut wish = parse(head)?;
+        wish.wanted.goal = Goal::Worker;
+        // The wait is rounded up, since some of the client's time has passed.
+        wish.wanted.wait = Some(wait + Duration::from_millis(500));
+        Ok(wish)
+    }
+
+    pub(in crate::app::frontend) fn name(&self) -> &str {
+        &self.wanted.service
+    }
+
+    pub(in crate::app::frontend) fn tags(&self) -> &[String] {
+        &self.wanted.tags
+    }
+}
+
+fn parse(upgrade: &JsonValue) -> Result<Wish, String> {
     let name = upgrade.text("service");
     let service = Service::pooled(name)?;
     let parse_peer = |word: &str| word.parse::<PeerName>().map_err(|e| e.to_string());
@@ -140,7 +200,7 @@ fn parse(upgrade: &JsonValue) -> Result<Parsed, String> {
         hold: hold.map(|(_, id)| id),
         wait: upgrade.number("waitMs").map(|ms| Duration::from_millis(ms as u64)),
     };
-    Ok(Parsed { service, scope, hold, wanted })
+    Ok(Wish { service, scope, hold, wanted })
 }
 
 /// Parses the text by which a client names a hold: the board's peer ID and the hold's ID.
@@ -150,7 +210,18 @@ fn parse_hold(token: &str) -> Option<(PeerId, u64)> {
 }
 
 impl Search {
-    async fn run(&mut self) -> Result<(), Refusal> {
+    fn new(Wish { service, scope, hold, wanted }: Wish, handle: Handle) -> Self {
+        let pool = Pool::new(wanted, Instant::now());
+        Search { handle, service, scope, hold, pool, attempts: Vec::new(), is_hopeless: false }
+    }
+
+    /// Returns the call at a device that offers a worker. A list and a hold are completed here, and have no result.
+    async fn run(&mut self, client: Option<&PolledSocket>) -> Result<Option<(PeerId, OpenCall)>, Refusal> {
+        let report = |line: Object| {
+            if let Some(client) = client {
+                write(client, line.line());
+            }
+        };
         let mut timer = Delay::never();
         let mut event = Event::Refresh;
         let mut is_first = true;
@@ -158,14 +229,23 @@ impl Search {
             match event {
                 Event::Refresh => {
                     if !std::mem::take(&mut is_first) {
-                        write(&self.client, answer().text("waiting", &self.pool.describe_wait()).line());
+                        report(answer().text("waiting", &self.pool.describe_wait()));
                     }
                     self.refresh().await?;
                     timer.set(Some(Instant::now() + REFRESH));
                 }
                 Event::Step(peer, Step::Offered(call)) => {
-                    if self.on_offer(peer, *call).await? {
-                        return Ok(());
+                    // The worker may be idle because the work of another client has just failed.
+                    self.pool.set_suspects(self.handle.suspects(self.service.clone()).await?);
+                    if self.pool.accepts_offer(peer, Instant::now()) {
+                        let (Goal::Hold, Some(client)) = (self.pool.goal(), client) else {
+                            return Ok(Some((peer, *call)));
+                        };
+                        if let Some(holder) = Holder::take(self.handle.clone(), peer, *call).await {
+                            self.hold(peer, holder, client).await;
+                            return Ok(None);
+                        }
+                        self.pool.on_failure(peer, Reason::Busy, Instant::now());
                     }
                 }
                 Event::Step(peer, Step::Greeted(call)) => {
@@ -177,7 +257,7 @@ impl Search {
                     }
                 }
                 Event::Step(peer, Step::Failed(reason)) => self.pool.on_failure(peer, reason, Instant::now()),
-                Event::ClientLeft => return Ok(()),
+                Event::ClientLeft => return Ok(None),
             }
             while let Some(peer) = self.pool.next_to_ask(Instant::now()) {
                 self.attempts
@@ -185,14 +265,17 @@ impl Search {
             }
             self.attempts.retain(|(peer, _)| self.pool.is_awaited(peer));
             match self.pool.progress(Instant::now()) {
-                Progress::Pending => event = self.next_event(&mut timer).await,
+                Progress::Pending => event = self.next_event(&mut timer, client).await,
                 Progress::Listed(devices) => {
                     let devices = devices.iter().map(|peer| self.describe(Object::new(), peer).line());
                     let unknown = self.pool.unknown_names().map(string);
-                    write(&self.client, answer().array("devices", devices).array("unknown", unknown).line());
-                    return Ok(());
+                    report(answer().array("devices", devices).array("unknown", unknown));
+                    return Ok(None);
                 }
-                Progress::Hopeless(why) => return Err(Refusal::Tunnel(why)),
+                Progress::Hopeless(why) => {
+                    self.is_hopeless = true;
+                    return Err(Refusal::Tunnel(why));
+                }
             }
         }
     }
@@ -211,9 +294,11 @@ impl Search {
         Ok(())
     }
 
-    async fn next_event(&mut self, timer: &mut Delay) -> Event {
+    async fn next_event(&mut self, timer: &mut Delay, client: Option<&PolledSocket>) -> Event {
         poll_fn(|cx| {
-            if self.client.poll_read(cx, |socket| socket.as_ref().read(&mut [0])).is_ready() {
+            if client.is_some_and(|client| {
+                client.poll_read(cx, |socket| socket.as_ref().read(&mut [0])).is_ready()
+            }) {
                 return Poll::Ready(Event::ClientLeft);
             }
             for at in 0..self.attempts.len() {
@@ -226,27 +311,9 @@ impl Search {
         .await
     }
 
-    /// Uses a device that has an idle worker, unless it is resting. Returns whether the search is over.
-    async fn on_offer(&mut self, peer: PeerId, call: OpenCall) -> Result<bool, Refusal> {
-        // The worker may be idle because the work of another client has just failed.
-        self.pool.set_suspects(self.handle.suspects(self.service.clone()).await?);
-        if !self.pool.accepts_offer(peer, Instant::now()) {
-            return Ok(false);
-        }
-        if self.pool.goal() != Goal::Hold {
-            self.hand_over(peer, call).await;
-        } else if let Some(holder) = Holder::take(self.handle.clone(), peer, call).await {
-            self.hold(peer, holder).await;
-        } else {
-            self.pool.on_failure(peer, Reason::Busy, Instant::now());
-            return Ok(false);
-        }
-        Ok(true)
-    }
-
     /// Claims a device's worker, and passes the call's socket to the client when it asks for it with one byte. With
     /// a further byte, the client reports that the work has failed.
-    async fn hand_over(&mut self, peer: PeerId, call: OpenCall) -> Option<()> {
+    async fn hand_over(&mut self, peer: PeerId, call: OpenCall, client: &PolledSocket) -> Option<()> {
         self.attempts.clear();
         call.request(Request::Claim);
         self.handle.report_board_event(BoardEvent::WorkGiven(self.service.clone(), peer)).await;
@@ -254,34 +321,34 @@ impl Search {
         socket.set_nonblocking(false).ok()?;
         let limit_ms =
             call.greeting.limits.and_then(|limits| limits.job).map(|limit| limit.as_millis() as f64);
-        write(&self.client, self.describe(answer(), &peer).maybe_number("limitMs", limit_ms).line());
-        read_byte(&self.client).await?;
-        passing::pass(self.client.get_ref().as_fd(), b"\n", &[socket]).ok()?;
-        let has_failed_at_once = timeout(FAILURE_WINDOW, read_byte(&self.client)).await.flatten().is_some();
+        write(client, self.describe(answer(), &peer).maybe_number("limitMs", limit_ms).line());
+        read_byte(client).await?;
+        passing::pass(client.get_ref().as_fd(), b"\n", &[socket]).ok()?;
+        let has_failed_at_once = timeout(FAILURE_WINDOW, read_byte(client)).await.flatten().is_some();
         let service = self.service.clone();
         self.handle.report_board_event(BoardEvent::WorkEnded { service, peer, has_failed_at_once }).await;
         Some(())
     }
 
     /// Keeps a board until the client closes its side of the connection, or the hold is lost.
-    async fn hold(&mut self, board: PeerId, mut holder: Holder) {
+    async fn hold(&mut self, board: PeerId, mut holder: Holder, client: &PolledSocket) {
         self.attempts.clear();
         let token = format!("{board}:{}", holder.id());
-        write(&self.client, self.describe(answer(), &board).text("hold", &token).line());
+        write(client, self.describe(answer(), &board).text("hold", &token).line());
         let client_left = async {
-            read_byte(&self.client).await;
+            read_byte(client).await;
             None
         };
         if let Some(loss) = or(client_left, async { Some(holder.keep().await) }).await {
             let is_timed_out = matches!(loss, Loss::TimeLimit(_));
             return write(
-                &self.client,
+                client,
                 answer().text("lost", &loss.explain()).flag_if("timedOut", is_timed_out).line(),
             );
         }
         holder.release().await;
         // The client waits for this, and may be gone.
-        let _ = self.client.get_ref().shutdown(Shutdown::Both);
+        let _ = client.get_ref().shutdown(Shutdown::Both);
         holder.release_on_return().await;
     }
 

@@ -28,6 +28,10 @@ pub(crate) enum Upgrade {
     /// Offers a service to the listed peers and rooms. For each byte that the client writes, the node passes
     /// it one incoming call: a socket (`SCM_RIGHTS`) with the caller's peer ID.
     Serve(Service, Vec<Grantee>),
+    /// Like `Serve`, but each socket is a lane, on which the node passes one request after the other.
+    Answer(Service, Vec<Grantee>),
+    /// The client sends one request after the other, each to a service of a peer or of any device.
+    Request,
     /// Resolves a peer's name. The connection closes after the answer.
     Resolve(PeerName),
     /// Lists the nodes of the fleet. If `--fleet` names none, `or_members` lists the members of all rooms
@@ -96,7 +100,7 @@ impl UpgradeLine {
         let names: &[&str] = match self.fields.optional("upgrade")?.unwrap_or_default() {
             "open" => &["peer", "service", "sockets"],
             "forward" => &["peer", "service", "listen", "sockets", "allUsers"],
-            "serve" => &["service", "from", "namings"],
+            "serve" | "answer" => &["service", "from", "namings"],
             "resolve" => &["peer"],
             "any" => &["service", "room", "peer", "tags", "except", "list", "hold", "inside", "waitMs"],
             "runner" => &["user"],
@@ -124,17 +128,27 @@ impl UpgradeLine {
             "open" if service()?.is_udp() => Err(bad("a UDP port needs a local port")),
             "open" => Ok(Upgrade::Open(peer()?, service()?)),
             "forward" => Ok(Upgrade::Forward(peer()?, service()?, value("listen", object.text("listen"))?)),
-            "serve" if object.list("from").len() > limits::GRANTS => Err(bad("'from' has too many peers")),
-            "serve" => {
+            "serve" | "answer" if object.list("from").len() > limits::GRANTS => {
+                Err(bad("'from' has too many peers"))
+            }
+            "request" => Ok(Upgrade::Request),
+            word @ ("serve" | "answer") => {
                 let mut from = Vec::new();
                 for grantee in object.texts("from") {
                     from.push(value("from", grantee)?);
                 }
-                Ok(Upgrade::Serve(Service::named(object.text("service")).map_err(|why| bad(&why))?, from))
+                let service = Service::named(object.text("service")).map_err(|why| bad(&why))?;
+                Ok(if word == "serve" {
+                    Upgrade::Serve(service, from)
+                } else {
+                    Upgrade::Answer(service, from)
+                })
             }
             "resolve" => Ok(Upgrade::Resolve(peer()?)),
             word @ ("fleet" | "members") => Ok(Upgrade::Fleet { or_members: word == "members" }),
-            _ => Err(bad("'upgrade' is one of open, forward, serve, any, resolve, fleet and members")),
+            _ => Err(bad(
+                "'upgrade' is one of open, forward, serve, answer, request, any, resolve, fleet and members",
+            )),
         }
     }
 
@@ -173,9 +187,12 @@ impl Upgrade {
             Upgrade::Forward(peer, service, listen) => {
                 to("forward").show("peer", peer).show("service", service).show("listen", listen)
             }
-            Upgrade::Serve(service, from) => to("serve")
-                .show("service", service)
-                .array("from", from.iter().map(|grantee| string(&grantee.to_string()))),
+            Upgrade::Request => to("request"),
+            Upgrade::Serve(service, from) | Upgrade::Answer(service, from) => {
+                to(if let Upgrade::Serve(..) = self { "serve" } else { "answer" })
+                    .show("service", service)
+                    .array("from", from.iter().map(|grantee| string(&grantee.to_string())))
+            }
             Upgrade::Resolve(peer) => to("resolve").show("peer", peer),
             Upgrade::Fleet { or_members } => to(if *or_members { "members" } else { "fleet" }),
         }

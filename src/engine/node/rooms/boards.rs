@@ -123,6 +123,10 @@ impl RoomServices {
                     || fleet.contains(&Grantee::Room(device.room.clone())));
             if device.is_local {
                 is_owner |= matches!(device.role, DeviceRole::Member(Role::Owner));
+                // A job needs another machine, but a request may go to a process on this one.
+                if !scope.is_exec {
+                    devices.push(self.candidate_of(device));
+                }
             } else if is_usable {
                 let is_barred = device.is_ephemeral && scope.is_exec && scope.device.is_none();
                 let exclusion = is_barred.then_some(Exclusion::Ephemeral);

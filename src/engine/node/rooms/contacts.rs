@@ -10,7 +10,6 @@ use crate::{
     },
     engine::{
         api::{Holder, Refusal},
-        boards::Boards,
         contacts::Paired,
         directory::leaves::LeafList,
         node::contact_hooks::ContactHooks,

@@ -60,6 +60,47 @@ fn frame(kind: u8, channel: u32, value: u32) -> Vec<u8> {
 }
 
 #[test]
+fn a_request_goes_with_its_opening_and_is_not_repeated_after_a_restart() {
+    let (mut a, mut b) = pair(0);
+    a.open("echo".into(), ());
+    a.admit(std::time::Instant::now());
+    a.channels[0].0.is_eager = true;
+    let request = send(&mut a, 0, 100);
+    b.receive(&take(&mut a, usize::MAX)).expect("valid");
+    assert!(request.len() == 100 && read(&mut b, 0) == request);
+    connect(&mut a, &mut End::new(false, 3, limits::TUNNEL_CHANNELS));
+    assert_eq!(a.channels[0].0.reset, Some(Reason::Lost));
+}
+
+#[test]
+fn an_idle_channel_holds_no_credit_and_grants_its_window_again_with_the_next_request() {
+    const RESPONSE_BYTES: usize = 300_000;
+
+    let (mut a, mut b) = pair(1);
+    for end in [&mut a, &mut b] {
+        end.log.set_window_from_free_bytes(limits::TUNNEL_BYTES);
+    }
+    let mut received = 0;
+    while received < RESPONSE_BYTES {
+        send(&mut b, 0, usize::MAX);
+        settle(&mut a, &mut b);
+        received += read(&mut a, 0).len();
+        settle(&mut a, &mut b);
+    }
+    let mut credit_after_pause = || {
+        b.channels[0].0.trim(&mut b.log);
+        settle(&mut a, &mut b);
+        assert_eq!(a.channels[0].0.memory(), limits::TUNNEL_WINDOW);
+        send(&mut a, 0, 1);
+        settle(&mut a, &mut b);
+        b.channels[0].0.credit
+    };
+    assert!(credit_after_pause() >= RESPONSE_BYTES);
+    // Keystrokes alone let the window shrink.
+    assert_eq!((0..8).map(|_| credit_after_pause()).last(), Some(limits::TUNNEL_WINDOW));
+}
+
+#[test]
 fn the_wire_format_stays() {
     let mut a = End::new(true, 7, 128);
     a.open("up".into(), ());

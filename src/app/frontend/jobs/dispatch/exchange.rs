@@ -10,6 +10,9 @@
 //!                         <-   OFFER, when a worker is idle
 //! Claim                   ->   the call now belongs to the worker
 //!
+//! KEEP instead of Claim, or without an offer:
+//!                         <-   KEPT and the Greeting again; the call is now a kept stream for requests
+//!
 //! Hold instead of Claim, or after a reboot Resume without an offer:
 //!                         <-   HEARTBEAT, when the hold is stored
 //! HEARTBEAT ...           <->  HEARTBEAT ...
@@ -22,7 +25,14 @@ use std::time::Duration;
 
 use crate::{base::model::profile, engine::settings::jobs::TimeLimits};
 
-pub(in crate::app::frontend::jobs) const OFFER: u8 = b'?';
+/// How long a worker is held for a caller. The caller's node answers at once, so this allows for a round trip
+/// and some lost packets.
+pub(in crate::app::frontend) const OFFER_TIME: Duration = Duration::from_secs(5);
+
+pub(in crate::app::frontend) const OFFER: u8 = b'?';
+pub(in crate::app::frontend) const CLAIM: &str = "!";
+pub(in crate::app::frontend) const KEEP: &str = "keep\n";
+pub(in crate::app::frontend) const KEPT: &str = "+kept ";
 pub(in crate::app::frontend::jobs) const HEARTBEAT: u8 = b'.';
 pub(in crate::app::frontend::jobs) const RELEASE: u8 = b'-';
 
@@ -31,13 +41,13 @@ pub(super) const REQUEST_BYTES: usize = 64;
 
 /// A device's first line: its tags, and further words that begin with `+`, and so are no tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::app::frontend::jobs) struct Greeting {
-    pub(in crate::app::frontend::jobs) tags: Vec<String>,
+pub(in crate::app::frontend) struct Greeting {
+    pub(in crate::app::frontend) tags: Vec<String>,
     /// The limits of a board. A device without them cannot be held.
-    pub(in crate::app::frontend::jobs) limits: Option<TimeLimits>,
-    pub(in crate::app::frontend::jobs) is_drained: bool,
+    pub(in crate::app::frontend) limits: Option<TimeLimits>,
+    pub(in crate::app::frontend) is_drained: bool,
     /// The ID of the board's hold, if the caller's node is its holder.
-    pub(in crate::app::frontend::jobs) hold: Option<u64>,
+    pub(in crate::app::frontend) hold: Option<u64>,
 }
 
 /// A request of a caller. The number is the ID of a hold.
@@ -51,7 +61,7 @@ pub(in crate::app::frontend::jobs) enum Request {
 }
 
 impl Greeting {
-    pub(super) fn encode(&self) -> String {
+    pub(in crate::app::frontend) fn encode(&self) -> String {
         let mut words = self.tags.clone();
         if let Some(TimeLimits { job, hold }) = self.limits {
             words.push(format!(
@@ -68,7 +78,7 @@ impl Greeting {
     }
 
     /// Parses a line without its end. Unknown and invalid words are ignored.
-    pub(in crate::app::frontend::jobs) fn parse(line: &str) -> Self {
+    pub(in crate::app::frontend) fn parse(line: &str) -> Self {
         let value = |prefix: &str| line.split(' ').find_map(|word| word.strip_prefix(prefix));
         // A limit of 0 means none.
         let limit = |text| parse_seconds(text).filter(|limit| !limit.is_zero());
@@ -85,7 +95,7 @@ impl Greeting {
 impl Request {
     pub(in crate::app::frontend::jobs) fn encode(self) -> String {
         match self {
-            Request::Claim => "!".into(),
+            Request::Claim => CLAIM.into(),
             Request::Join(id) => format!("join {id}\n"),
             Request::Hold(id) => format!("hold {id}\n"),
             Request::Resume(id, age) => format!("resume {id} {}\n", age.as_secs()),
@@ -93,13 +103,13 @@ impl Request {
     }
 
     pub(super) fn is_complete(text: &str) -> bool {
-        text == "!" || text.ends_with('\n')
+        text == CLAIM || text.ends_with('\n')
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
         let words: Vec<&str> = text.split_whitespace().collect();
         match words[..] {
-            ["!"] => Some(Request::Claim),
+            [CLAIM] => Some(Request::Claim),
             ["join", id] => Some(Request::Join(id.parse().ok()?)),
             ["hold", id] => Some(Request::Hold(id.parse().ok()?)),
             ["resume", id, age] => Some(Request::Resume(id.parse().ok()?, parse_seconds(age)?)),

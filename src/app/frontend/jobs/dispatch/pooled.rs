@@ -7,12 +7,12 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use libp2p::PeerId;
 
-use super::exchange::{Greeting, OFFER, REQUEST_BYTES, Request};
+use super::exchange::{Greeting, OFFER, OFFER_TIME, REQUEST_BYTES, Request};
 use crate::{
     base::delay::Delay,
     engine::{
@@ -25,10 +25,6 @@ use crate::{
     },
     net::transport::readiness::PolledSocket,
 };
-
-/// How long a worker is held for a caller. The caller's node answers at once, so this allows for a round trip
-/// and some lost packets.
-const OFFER_TIME: Duration = Duration::from_secs(5);
 
 /// The pooled calls of one service, oldest first.
 pub(super) struct PooledCalls {
@@ -67,11 +63,6 @@ pub(super) enum Claimed {
 impl PooledCalls {
     pub(super) fn new() -> Self {
         PooledCalls { calls: VecDeque::new(), timer: Delay::never() }
-    }
-
-    /// Returns the number of workers that are held for callers.
-    pub(super) fn offer_count(&self) -> usize {
-        self.calls.iter().filter(|call| call.offer_ends_at.is_some()).count()
     }
 
     /// Greets a new caller, and queues its call. If the queue is full, the call is closed after the greeting, and
@@ -126,8 +117,6 @@ impl PooledCalls {
                 {
                     return Poll::Ready(claimed);
                 }
-                // An ordinary call may wait for the worker that this call has held.
-                cx.waker().wake_by_ref();
             } else if call.offer_ends_at.is_some_and(|end| end <= now) {
                 // The caller's machine is probably gone, so its other calls would each waste an offer too.
                 let peer = call.peer;
@@ -138,7 +127,8 @@ impl PooledCalls {
                 at += 1;
             }
         }
-        let free_workers = idle_workers.saturating_sub(self.offer_count());
+        let offers = self.calls.iter().filter(|call| call.offer_ends_at.is_some()).count();
+        let free_workers = idle_workers.saturating_sub(offers);
         let is_due = |call: &&mut Waiting| {
             call.offer_ends_at.is_none()
                 && call.hold == admission.hold

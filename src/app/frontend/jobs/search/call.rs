@@ -18,6 +18,7 @@ use crate::{
 pub(super) struct OpenCall {
     pub(super) socket: PolledSocket,
     pub(super) greeting: Greeting,
+    pub(super) failure: Arc<Failure>,
 }
 
 impl OpenCall {
@@ -32,7 +33,7 @@ impl OpenCall {
         let mut line = String::new();
         while let Some(byte) = read_byte(&socket).await {
             match byte {
-                b'\n' => return Ok(OpenCall { socket, greeting: Greeting::parse(&line) }),
+                b'\n' => return Ok(OpenCall { socket, greeting: Greeting::parse(&line), failure }),
                 _ if line.len() < profile::ALL_TAGS_BYTES => line.push(byte.into()),
                 _ => return Err(Reason::Unsupported),
             }

@@ -38,6 +38,7 @@ const JOINING_PATIENCE: Duration = Duration::from_secs(30);
 const REST_BEHIND_OTHERS: Duration = Duration::from_secs(5);
 
 /// The devices that a search looks for, and its goal.
+#[derive(Clone)]
 pub(super) struct Wanted {
     /// The name of the service, as the user knows it.
     pub(super) service: String,
@@ -269,6 +270,11 @@ impl Pool {
         } else {
             Progress::Hopeless(self.explain())
         }
+    }
+
+    /// Whether a device has queued the call.
+    pub(super) fn is_queued(&self) -> bool {
+        self.any(|state| *state == State::Queued)
     }
 
     pub(super) fn name_of(&self, peer: &PeerId) -> &str {

@@ -1,0 +1,182 @@
+//! Serves the upgrades by which local programs send requests and answer them. docs/reference/json.md has their side,
+//! and `engine::requests` the format between nodes.
+//!
+//! - This file sends the requests of a client, one at a time.
+//! - `any`: chooses a device for a request that names none.
+//! - `workers`: the processes that serve a name, and their idle workers.
+//! - `calls`: passes the calls of peers to those workers.
+
+mod any;
+mod calls;
+mod workers;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use libp2p::PeerId;
+use smol::future::or;
+use tinyjson::JsonValue;
+
+use self::{any::Rotation, workers::Workers};
+use super::json::{self, Object, Reading};
+use crate::{
+    base::{delay::Delay, features, memory, model::PeerName},
+    engine::{
+        api::{Handle, Refusal},
+        requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
+        settings::Service,
+    },
+    net::transport::readiness::PolledSocket,
+};
+
+/// A request of up to this size is small. A larger one waits while the node is short of memory, and is sent only to a
+/// device that holds a worker for it.
+const SMALL_BYTES: usize = 16 * 1024;
+
+/// What the clients of one control socket share for requests.
+pub(super) struct Requests {
+    pub(super) workers: Arc<Workers>,
+    kept_streams: KeptStreams,
+    rotation: Rotation,
+}
+
+impl Requests {
+    /// Also returns the future that serves the calls of peers. It never completes.
+    pub(super) fn new() -> (Arc<Self>, impl Future<Output = ()> + Send) {
+        let (workers, calls) = Workers::new();
+        let serving =
+            features::run_if(|| features::REQUESTS.is_built, calls::serve_all(workers.clone(), calls));
+        let requests =
+            Requests { workers, kept_streams: KeptStreams::default(), rotation: Rotation::default() };
+        (Arc::new(requests), async {
+            serving.await;
+            std::future::pending().await
+        })
+    }
+}
+
+/// The device that a request has gone to.
+struct Device {
+    peer: PeerId,
+    name: String,
+}
+
+/// Why a client's request has no response.
+enum Failed {
+    /// The request is invalid, and the connection ends.
+    Invalid(String),
+    Refused(Refusal),
+    At(Device, RequestError),
+}
+
+impl From<Refusal> for Failed {
+    fn from(refusal: Refusal) -> Self {
+        Failed::Refused(refusal)
+    }
+}
+
+/// Serves the upgrade `request` until the client disconnects.
+pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, handle: &Handle) -> Option<()> {
+    let progress = socket.get_ref().clone();
+    let mut client = Framed::new(socket);
+    loop {
+        let head = json::read(&client.read_line().await?).unwrap_or(JsonValue::Null);
+        let limit = head.number("timeoutMs").map_or(LONGEST_WAIT, |ms| Duration::from_millis(ms as u64));
+        let deadline = Instant::now() + limit.min(LONGEST_WAIT);
+        let length = head.number("length").ok_or("a request needs a JSON line with 'length'".into());
+        let result = match length.and_then(|length| check_length(length as usize)) {
+            Ok(length) => {
+                while length > SMALL_BYTES && Instant::now() < deadline && is_memory_exhausted() {
+                    Delay::new(memory::limits::RETRY).await;
+                }
+                let request = Request { payload: &client.read_payload(length).await?, deadline };
+                let on_chosen = |device: &Device| report_device(&head, device, &progress);
+                let sending = async { Some(send(&head, &request, &on_chosen, requests, handle).await) };
+                or(sending, client.closed()).await?
+            }
+            Err(why) => Err(Failed::Invalid(why)),
+        };
+        let (line, payload) = match &result {
+            Ok((device, payload)) => (
+                device.describe(Object::event("ok")).number("length", payload.len() as u32).line(),
+                &payload[..],
+            ),
+            Err(failed) => (failed.line(head.text("service")), &[][..]),
+        };
+        client.write(&[line.as_bytes(), b"\n", payload].concat()).await?;
+        if let Err(Failed::Invalid(_)) = result {
+            return None;
+        }
+    }
+}
+
+async fn send(
+    head: &JsonValue,
+    request: &Request<'_>,
+    on_chosen: &(dyn Fn(&Device) + Sync),
+    requests: &Requests,
+    handle: &Handle,
+) -> Result<(Device, Vec<u8>), Failed> {
+    let service = Service::named(head.text("service")).map_err(Failed::Invalid)?;
+    if !head.has("peer") {
+        let sending = any::send(head, request, on_chosen, requests, handle);
+        let result = features::run_if(|| features::EXEC.is_built, sending).await;
+        return result.unwrap_or(Err(Refusal::NotBuilt(features::EXEC.noun).into()));
+    }
+    let name = head.text("peer").parse::<PeerName>().map_err(|why| Failed::Invalid(why.to_string()))?;
+    // A name can pass to another device at any time, so it is resolved for each request.
+    let peer = match handle.resolve(name).await {
+        Ok(peer) | Err(Refusal::Itself(peer)) => peer,
+        Err(refusal) => return Err(refusal.into()),
+    };
+    let device = Device { peer, name: head.text("peer").into() };
+    match request.send_to(peer, &service, &requests.kept_streams, handle).await {
+        Ok(response) => Ok((device, response)),
+        Err(error) => Err(Failed::At(device, error)),
+    }
+}
+
+fn is_memory_exhausted() -> bool {
+    memory::usage(Instant::now()).is_some_and(|usage| usage.is_exhausted())
+}
+
+/// Tells a client that wants to know which device gets its request.
+fn report_device(head: &JsonValue, device: &Device, client: &Arc<socket2::Socket>) {
+    if matches!(json::value::field(head, "progress"), Some(JsonValue::Boolean(true))) {
+        // The client waits for its response, so its socket has space for a line.
+        let _ = client.send((device.describe(Object::event("chosen")).line() + "\n").as_bytes());
+    }
+}
+
+impl Device {
+    fn describe(&self, object: Object) -> Object {
+        object.show("peerId", &self.peer).text("name", &self.name)
+    }
+}
+
+impl Failed {
+    /// Returns the error for the client.
+    fn line(&self, service: &str) -> String {
+        let (device, error) = match self {
+            Failed::Invalid(why) => return json::error(Some("upgrade"), Some("0"), "bad_value", why),
+            Failed::Refused(refusal) => {
+                return json::answer_line("upgrade", Some("0"), &Err(refusal.clone()));
+            }
+            Failed::At(device, error) => (device, error),
+        };
+        let code = match error {
+            RequestError::NotHandled { .. } => "tunnel",
+            RequestError::Service(_) => "service",
+            RequestError::Lost | RequestError::Offline => "outcome_unknown",
+            RequestError::TimedOut => "timeout",
+        };
+        let target = format!("'{service}' at {}: ", device.name);
+        let why = error.to_string();
+        // The refusal of a channel begins with the service and the peer's ID.
+        let own_words = why.strip_prefix(&format!("'{service}' at {}: ", device.peer)).unwrap_or(&why);
+        let line = json::error(Some("upgrade"), Some("0"), code, &(target + own_words));
+        device.describe(Object::continued(line)).text("text", own_words).line()
+    }
+}
