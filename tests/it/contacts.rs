@@ -258,7 +258,11 @@ fn a_terminal_names_the_offers_that_wait_from_an_earlier_run() {
 fn a_node_in_no_room_that_has_a_contact_is_not_told_to_join_one() {
     let (_laptop, _pi, mut node) = contacts("");
     node.done("leave", &[("room", "raspberry")]);
-    assert!(node.done("status", &[]).text("advice").ends_with("waits for its contacts"));
+    let status = node.done("status", &[]);
+    assert!(
+        status.text("advice").contains("waits for its contacts; 'laptop' is not connected"),
+        "{status:?}"
+    );
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::{
     base::{
         faults::{ActiveFault, FaultList, Kind, faults},
         features,
+        model::Nick,
     },
     engine::{
         api::{
@@ -106,6 +107,9 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
         remaining_step,
         is_host_down: host_down.is_some(),
         has_only_contacts,
+        absent_contact: (contacts.list().contacts.iter())
+            .find(|contact| !connectivity.table().has(&contact.peer))
+            .map(|contact| contact.name.clone()),
         awaits_inviter: members == 0 && needed_hosts.len() < named.len(),
     };
     let advice = findings.advice(sources.gravest_fault);
@@ -139,6 +143,8 @@ struct Findings {
     is_host_down: bool,
     /// Whether the node runs for its contacts alone, as after `warren pair`.
     has_only_contacts: bool,
+    /// The first contact that is not connected.
+    absent_contact: Option<Nick>,
     /// Whether the node has the address of a member that invited it, and has met no member.
     awaits_inviter: bool,
 }
@@ -154,7 +160,11 @@ impl Findings {
         let advice = match self.proxy.or(leaf_alerts).or(self.leaf_links).or(self.meeting) {
             Some(advice) => advice,
             None if self.has_only_contacts && !self.is_host_down => {
-                format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
+                let hint = self.absent_contact.map(|name| {
+                    format!("; '{name}' is not connected, so if it fails to answer, check that it is on and online")
+                });
+                let hint = hint.unwrap_or_default();
+                format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts{hint}")
             }
             None if self.awaits_inviter && !self.is_host_down => {
                 "whoever invited you is offline or out of reach, and this node keeps trying; from another \
