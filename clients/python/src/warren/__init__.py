@@ -33,7 +33,7 @@ from .errors import (
     TooManyClientsError,
     WarrenError,
 )
-from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
+from .models import Device, Fault, Gap, JobResult, Member, MemberChange, Message, Request, Response
 
 __all__ = [
     "AccessDeniedError",
@@ -41,6 +41,7 @@ __all__ = [
     "ClosedError",
     "Device",
     "ExecutableNotFoundError",
+    "Fault",
     "Gap",
     "GapError",
     "InvalidArgumentError",

@@ -20,6 +20,8 @@ class Message:
         retained: Whether the message was published with `retain`.
         unordered: Whether the message is outside its sender's order, like a stored retained message or a late one.
         device: The name of the leaf that published the message through `sender`, if any.
+        taken: When the message was first published. It differs from `time` only if a hub has passed the message on,
+            which can be days after a leaf took the reading.
     """
 
     room: str
@@ -32,6 +34,7 @@ class Message:
     retained: bool
     unordered: bool
     device: str | None
+    taken: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,14 @@ class MemberChange:
 
 
 @dataclass(frozen=True, slots=True)
+class Fault:
+    """An active fault of a device. `kind` is a word for programs, and `message` a text for people."""
+
+    kind: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class Device:
     """A member or leaf of a room, as `warren devices` lists it.
 
@@ -115,6 +126,9 @@ class Device:
         caller_id: The peer ID of that job's caller or of the holder, if that is in this room.
         held: Whether `warren hold` keeps the device for `caller`.
         drained: Whether the device accepts no new jobs, after `warren drain`.
+        version: The device's version of warren, if known.
+        backlog: How many messages waited at the device when it last reported, if known.
+        faults: The active faults. A node knows only its own, and those of its leaves.
     """
 
     room: str
@@ -130,6 +144,9 @@ class Device:
     caller_id: str | None
     held: bool = False
     drained: bool = False
+    version: str | None = None
+    backlog: int | None = None
+    faults: tuple[Fault, ...] = ()
 
 
 class JobResult(subprocess.CompletedProcess[bytes]):

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from .. import errors
-from ..models import Device, Gap, Member, Message
+from ..models import Device, Fault, Gap, Member, Message
 
 # A command, an answer or an event.
 Json = dict[str, Any]
@@ -94,6 +94,7 @@ def message_from(event: Json, data: bytes) -> Message:
         retained=event.get("retain", False),
         unordered=event.get("unordered", False),
         device=event.get("device"),
+        taken=event["takenMs" if "takenMs" in event else "timeMs"] / 1000,
     )
 
 
@@ -128,4 +129,7 @@ def device_from(entry: Json) -> Device:
         caller_id=entry.get("callerId"),
         held=entry.get("held", False),
         drained=entry.get("drained", False),
+        version=entry.get("version"),
+        backlog=entry.get("backlog"),
+        faults=tuple(Fault(fault["kind"], fault.get("message", "")) for fault in entry.get("faults", ())),
     )
