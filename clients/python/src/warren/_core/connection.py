@@ -142,8 +142,9 @@ class Connection:
         return data
 
     async def _wait(self, deadline: Deadline, for_writing: bool = False) -> None:
-        if not await self._runtime.wait_ready(self._socket, for_writing, deadline.next_wait()):
-            raise deadline.error()
+        while not await self._runtime.wait_ready(self._socket, for_writing, deadline.next_wait()):
+            if deadline.remaining() == 0:
+                raise deadline.error()
 
     @contextmanager
     def _use(self) -> Iterator[None]:

@@ -50,7 +50,7 @@ def options(
             words.append(option + text)
     for option, seconds in (("--timeout=", timeout), ("--wait=", wait)):
         if seconds is not None:
-            words.append(f"{option}{seconds * 1000.0:.0f}ms")
+            words.append(f"{option}{min(seconds, limits.FOREVER) * 1000.0:.0f}ms")
     return words
 
 

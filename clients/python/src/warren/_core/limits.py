@@ -60,5 +60,8 @@ FIRST_RETRY_PAUSE = 0.02
 # Longest pause between two attempts. It bounds how late a returning node, or a call of `close`, is noticed.
 LONGEST_RETRY_PAUSE = 0.5
 
-# The longest timeout that is passed to the node, which needs a finite number.
+# The longest timeout that is passed to the node or the kernel, which need a finite number. `poll` accepts 24 days.
 LONGEST_WAIT = 86_400.0
+
+# A timeout of at least ten years means no limit. Larger numbers overflow in one place or another.
+FOREVER = 10 * 365 * 86_400.0

@@ -13,7 +13,7 @@ class Deadline:
     def __init__(self, timeout: float | None, awaited: str) -> None:
         self._timeout = timeout
         self._awaited = awaited
-        self._end = None if timeout is None else time.monotonic() + timeout
+        self._end = None if timeout is None or timeout >= limits.FOREVER else time.monotonic() + timeout
         self._had_last_attempt = False
 
     @classmethod
@@ -24,7 +24,7 @@ class Deadline:
         return None if self._end is None else max(0.0, self._end - time.monotonic())
 
     def next_wait(self) -> float | None:
-        """Return the timeout for the next wait on a socket.
+        """Return the timeout for the next wait on a socket. A distant deadline takes several waits.
 
         One attempt is allowed after the deadline, so that a timeout of 0 polls. Further ones raise, so that a
         steady stream of irrelevant events cannot extend the operation.
@@ -34,7 +34,7 @@ class Deadline:
             if self._had_last_attempt:
                 raise self.error()
             self._had_last_attempt = True
-        return remaining
+        return None if remaining is None else min(remaining, limits.LONGEST_WAIT)
 
     def error(self) -> TimeoutError:
         return TimeoutError(f"waited {self._timeout:g} s for {self._awaited}")
