@@ -1,33 +1,41 @@
 """Records how far a subscription has read."""
 
-import threading
+from contextlib import closing
+
+from . import limits
+from .node import Link, Node
+from .protocol import Json
+from .timing import Deadline
 
 
 class Cursor:
-    """The cursor from the node's answer to `follow`, and the positions of the events since then.
+    """The cursor from the node's answer to `follow`, and the positions of all events since then.
 
-    Keeping every position would take unbounded memory, and keeping one for each sender is inexact when a sender
-    restarts. So the cursor keeps positions for each *run*, the messages between two starts of a sender. It keeps the
-    latest two, because the node takes a single position as a sign that the client has dropped those of other runs.
+    Both are opaque, so only the node can shorten the text. The text is replaced in one step, so that other threads
+    and signal handlers can read it without a lock.
     """
 
     def __init__(self, text: str) -> None:
-        self._start = text
-        self._positions: dict[tuple[str, ...], list[str]] = {}
-        self.positions_length = 0
-        # The application may read the cursor while a callback's thread advances it.
-        self._lock = threading.Lock()
+        self._text = text
+        self._merged_length = len(text)
+
+    @property
+    def needs_merging(self) -> bool:
+        return len(self._text) - self._merged_length > limits.CURSOR_POSITIONS_CHARS
 
     def advance(self, position: str) -> None:
-        # A position begins with AUTHOR.TIME.RUN.NUMBER.
-        author, _, run, _ = position.split(".", 3)
-        with self._lock:
-            # Removing the entry moves it to the end, since the node applies positions in order.
-            old = self._positions.pop((author, run), [])
-            new = [*old[-1:], position]
-            self._positions[author, run] = new
-            self.positions_length += sum(map(len, new)) - sum(map(len, old))
+        self._text = f"{self._text} {position}"
 
     def __str__(self) -> str:
-        with self._lock:
-            return " ".join([self._start, *(position for run in self._positions.values() for position in run)])
+        return self._text
+
+
+async def merge(node: Node, follow: Json) -> Cursor:
+    """Return the short form of the cursor in a `follow` command.
+
+    The command gets a connection of its own. On that of the subscription, it would make the node repeat all events
+    that are on their way, and stop sending the older retained messages that it receives later.
+    """
+    with closing(Link(node)) as link:
+        answer = await link.connect().call(follow, Deadline.for_answer(limits.MERGE_TIMEOUT))
+    return Cursor(answer["cursor"])

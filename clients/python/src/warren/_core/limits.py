@@ -30,6 +30,9 @@ JOB_OUTPUT_BYTES = 64 * 1024 * 1024
 # up to 64 KiB, and both must fit into one line.
 CURSOR_POSITIONS_CHARS = 32 * 1024
 
+# How long a read waits for the node to merge a cursor. The wait can exceed the read's own timeout, so it is short.
+MERGE_TIMEOUT = 1.0
+
 # The number of retained messages to ask for. `history` needs a limit, and no node keeps this many.
 RETAINED = 2**31 - 1
 

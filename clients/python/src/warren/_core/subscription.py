@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from ..errors import GapError, RefusedError, WarrenError
 from ..models import Gap, Message
 from . import limits, protocol, subjects
-from .cursor import Cursor
+from .cursor import Cursor, merge
 from .download import Download
 from .node import EventLink, Node, log
 from .protocol import Json
@@ -106,7 +106,8 @@ class Subscription(Resource):
             while True:
                 if self._download:
                     return await self._finish_download(self._download, deadline)
-                self._compact_cursor()
+                if self._is_following and self._cursor and self._cursor.needs_merging:
+                    await self._merge_cursor()
                 if item := self._handle(await self._link.next_event(deadline)):
                     return item
 
@@ -167,9 +168,11 @@ class Subscription(Resource):
         self._mark_read(event, is_delivered=True)
         return item
 
-    def _compact_cursor(self) -> None:
-        """Follow again if the cursor has grown long. The node's answer has all positions merged."""
-        if self._is_following and self._cursor and self._cursor.positions_length > limits.CURSOR_POSITIONS_CHARS:
+    async def _merge_cursor(self) -> None:
+        try:
+            self._cursor = await merge(self._node, self._follow_command())
+        except WarrenError:
+            # The node may have no slot for another connection. Following again also yields a merged cursor.
             self._link.send(self._begin_follow())
 
     def _greeting(self) -> list[Json]:
@@ -182,8 +185,10 @@ class Subscription(Resource):
     def _begin_follow(self) -> Json:
         """Return the `follow` command. Events are ignored from now until its answer."""
         self._is_following = False
+        return {**self._follow_command(), "last": self._awaits_retained}
+
+    def _follow_command(self) -> Json:
         command: Json = {"cmd": "follow", "room": self._room, "filter": self._pattern, "late": self._late}
-        command["last"] = self._awaits_retained
         if self._cursor:
             command["cursor"] = str(self._cursor)
         elif self._since is not None:
