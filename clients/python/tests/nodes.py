@@ -6,7 +6,9 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
+import textwrap
 import time
 import unittest
 from pathlib import Path
@@ -101,6 +103,13 @@ class Node:
         self.test.addCleanup(process.kill)
         return process
 
+    def run_python(self, code):
+        """Run a program that uses this node, and return its output. A program that hangs shows where."""
+        watchdog = f"import faulthandler; faulthandler.dump_traceback_later({2 * PATIENCE}, exit=True)\n"
+        process = self.spawn("-c", watchdog + textwrap.dedent(code), program=sys.executable)
+        self.test.assertEqual(process.wait(), 0, (self.home / "log").read_text())
+        return process.stdout.read().decode()
+
     def sees(self, other):
         rooms = self.call(cmd="rooms")["rooms"]
         members = [member for room in rooms if room["room"] == "den" for member in room["members"]]
@@ -112,6 +121,13 @@ class Node:
         guest = Node(self.test, nick, "--room", invitation, *options)
         eventually(lambda: self.sees(guest) and guest.sees(self))
         return guest
+
+    def invite_leaf(self, nick, room):
+        """Start a leaf of this node, and wait until it has enrolled in a private room."""
+        invitation = self.call(cmd="invite", room=room, role="leaf")["invitation"]
+        leaf = Node(self.test, nick, "--remember", "--room", invitation)
+        eventually(lambda: self.device(leaf).get("online"))
+        return leaf
 
     def invite_board(self, nick, *options):
         """Like `invite`, for a node that runs the jobs of all members. Also wait until it has announced that."""

@@ -11,6 +11,7 @@ from nodes import PATIENCE, Node, TwoNodes, eventually, numbers, payloads
 
 import warren
 from warren._core import limits
+from warren._core.cursor import Cursor, merge
 
 
 def publish_all(client, sent, **options):
@@ -82,14 +83,14 @@ class OnOneNode(unittest.TestCase):
         client = node.connect()
         client.publish("den/n", queue=True)
         node.freeze()
-        connection = client._core.commands._link.connection
-        read_answer = connection.read_answer
+        channel = client._core.commands._current
+        read_answer = channel.read_answer
 
         def crash_and_read(deadline):
             node.restart(signal.SIGKILL)
             return read_answer(deadline)
 
-        with mock.patch.object(connection, "read_answer", crash_and_read):
+        with mock.patch.object(channel, "read_answer", crash_and_read):
             self.assertRaises(warren.OutcomeUnknownError, client.publish, "den/n", queue=True)
 
     def test_retained_messages_are_not_repeated_after_a_restart(self):
@@ -125,6 +126,23 @@ class OnOneNode(unittest.TestCase):
         publish_all(client, numbers(0, 50))
         with mock.patch.object(limits, "CURSOR_POSITIONS_CHARS", 100):
             self.assertEqual(payloads(subscription, 50), numbers(0, 50))
+
+    def test_a_cursor_stays_short_and_exact_with_and_without_a_second_connection(self):
+        client = Node(self, "ada", "--room", "den", history=False).connect()
+        for refusal in (None, warren.TooManyClientsError("full")):
+            with self.subTest(refusal), mock.patch("warren._core.subscription.merge", side_effect=refusal or merge):
+                subscription = client.subscribe("den/n")
+                client.publish_many(("den/n", data) for data in numbers(0, 2000))
+                self.assertEqual(payloads(subscription, 1500), numbers(0, 1500))
+                self.assertLess(len(subscription.cursor), limits.CURSOR_POSITIONS_CHARS + 1000)
+                resumed = client.subscribe("den/n", cursor=subscription.cursor)
+                self.assertEqual(payloads(resumed, 500), numbers(1500, 2000))
+
+    def test_positions_are_opaque(self):
+        cursor = Cursor("start")
+        for position in ("a", "b c", "a"):
+            cursor.advance(position)
+        self.assertEqual(str(cursor), "start a b c a")
 
     def test_a_forgotten_private_room_is_not_replaced_by_a_public_one(self):
         node = Node(self, "ada")

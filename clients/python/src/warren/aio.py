@@ -6,13 +6,17 @@
 
 Callbacks and handlers are coroutine functions. Cancelling a read loses no message. After a cancelled `publish`,
 `request` or `request_any`, it is unknown whether the message was sent.
+
+Calls of `publish` that wait at the same time, as in `asyncio.gather`, are sent together like the messages of
+`publish_many`.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, job, limits, members, service, subscription
+from ._core import client, job, limits, members, publisher, service, subscription
 from ._core.job import StrPath
+from ._core.publication import Options
 from ._core.runtime import AsyncioRuntime
 from .errors import ClosedError
 from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
@@ -64,6 +68,7 @@ class Client(_Closable):
 
     def __init__(self, core: client.Client) -> None:
         self._core = core
+        self._publisher = publisher.Publisher(publisher.TaskSender(core.commands))
 
     @property
     def peer_id(self) -> str:
@@ -81,7 +86,19 @@ class Client(_Closable):
         wait: float = limits.PUBLISH_WAIT,
     ) -> str:
         """Publish a message, and return its ID once the node has accepted it. See `warren.Client.publish`."""
-        return await self._core.commands.publish(subject, data, retain=retain, queue=queue, confirm=confirm, wait=wait)
+        return await self._publisher.publish(subject, data, Options(retain, queue, confirm, wait))
+
+    async def publish_many(
+        self,
+        messages: Iterable[tuple[str, bytes]],
+        *,
+        retain: bool = False,
+        queue: bool = False,
+        confirm: bool = False,
+        wait: float = limits.PUBLISH_WAIT,
+    ) -> list[str]:
+        """Publish pairs of a subject and a payload in order, and return the IDs. See `warren.Client.publish_many`."""
+        return await self._publisher.publish_many(messages, Options(retain, queue, confirm, wait))
 
     async def subscribe(
         self,

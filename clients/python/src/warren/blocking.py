@@ -1,11 +1,12 @@
-"""The blocking API. A client can be shared between threads."""
+"""The blocking API. A client can be shared between threads, and used in signal handlers and after a fork."""
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, job, limits, members, service, subscription
+from ._core import client, job, limits, members, publisher, service, subscription
 from ._core.job import StrPath
+from ._core.publication import Options
 from ._core.runtime import BlockingRuntime, run_blocking
 from .errors import ClosedError
 from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
@@ -66,6 +67,7 @@ class Client(_Closable):
 
     def __init__(self, core: client.Client) -> None:
         self._core = core
+        self._publisher = publisher.Publisher(publisher.ThreadSender(core.commands, core.node.runtime))
 
     @property
     def peer_id(self) -> str:
@@ -98,8 +100,29 @@ class Client(_Closable):
             NodeUnavailableError: Nothing was sent.
             OutcomeUnknownError: The message may have been sent. The client never repeats it.
         """
-        commands = self._core.commands
-        return run_blocking(commands.publish(subject, data, retain=retain, queue=queue, confirm=confirm, wait=wait))
+        return run_blocking(self._publisher.publish(subject, data, Options(retain, queue, confirm, wait)))
+
+    def publish_many(
+        self,
+        messages: Iterable[tuple[str, bytes]],
+        *,
+        retain: bool = False,
+        queue: bool = False,
+        confirm: bool = False,
+        wait: float = limits.PUBLISH_WAIT,
+    ) -> list[str]:
+        """Publish pairs of a subject and a payload, and return their IDs. The options are those of `publish`.
+
+        The messages share signatures and syncs, so this is much faster than one call for each. Those of a room are
+        sent in order, except that a message which waits for a receiver holds up only those for the same receivers.
+
+        Raises:
+            PublishManyError: Some messages have failed, and the others were sent. Its `results` has each message's
+                ID, or the error that `publish` would have raised.
+            InvalidArgumentError, PayloadTooLargeError: Nothing was sent, because a subject has no room, or a payload
+                exceeds 16 MiB.
+        """
+        return run_blocking(self._publisher.publish_many(messages, Options(retain, queue, confirm, wait)))
 
     def subscribe(
         self,
@@ -239,7 +262,7 @@ class Client(_Closable):
             fetch: Files to copy from there into the current directory afterwards. A folder ends with a slash, and
                 must be a string, because `pathlib` drops that slash.
             env: Further variables for the program. Other users of this machine can see them in the list of processes.
-            timeout: How many seconds the program may run.
+            timeout: How many seconds the program may run. Above a day, only the board's limit applies.
             wait: How many seconds to wait for a board that is busy, drained or offline. Without it, the call waits
                 only for busy boards, but without a limit.
 

@@ -33,6 +33,18 @@ class OutcomeUnknownError(WarrenError):
     """A message or request may or may not have arrived. Sending it again can create a duplicate."""
 
 
+class PublishManyError(WarrenError):
+    """Some messages of `publish_many` have failed. `results` has, for each message, its ID or its own error."""
+
+    def __init__(self, results: list[str | Exception]) -> None:
+        super().__init__(results)
+        self.results = results
+
+    def __str__(self) -> str:
+        errors = [result for result in self.results if isinstance(result, Exception)]
+        return f"{len(errors)} of {len(self.results)} messages have failed, see 'results'; the first: {errors[0]}"
+
+
 class GapError(WarrenError):
     """A subscription has missed the messages that `gap` describes. It continues with the next message."""
 

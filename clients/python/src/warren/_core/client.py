@@ -11,7 +11,7 @@ from .commands import Commands
 from .download import Download
 from .job import Job, StrPath
 from .node import Link, Node
-from .resource import Resource
+from .resource import Resource, closing_limit
 from .runtime import Runtime
 from .timing import Deadline
 
@@ -60,8 +60,9 @@ class Client:
         try:
             for resource in resources:
                 resource.stop()
+            give_up_at = closing_limit()
             for resource in resources:
-                await resource.close()
+                await resource.finish(give_up_at)
         finally:
             self.commands.close()
             # A callback may have subscribed meanwhile.

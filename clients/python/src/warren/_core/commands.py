@@ -1,20 +1,13 @@
-"""The connection on which a client publishes and makes queries."""
+"""Shares a connection for commands among the threads or tasks of a client."""
 
+import os
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from ..errors import (
-    NodeUnavailableError,
-    NoReceiversError,
-    OutcomeUnknownError,
-    PayloadTooLargeError,
-    RefusedError,
-    TimeoutError,
-    WarrenError,
-)
-from . import limits, protocol, subjects
-from .connection import Connection
-from .node import TRANSIENT_ERRORS, Link, Node, log
+from ..errors import ClosedError, NodeUnavailableError
+from . import limits
+from .channel import Channel
+from .node import TRANSIENT_ERRORS, Node
 from .protocol import Json
 from .timing import Backoff, Deadline
 
@@ -22,66 +15,41 @@ T = TypeVar("T")
 
 
 class Commands:
-    """Runs one operation at a time on a shared connection, and repeats it only while that is known to be safe."""
+    """Lends the current `Channel` to one operation at a time.
+
+    A signal handler or finalizer can suspend the operation that has the channel, and then call the client or wait
+    for a thread that does. So a caller that cannot get the channel replaces it, as does the child of a fork. The
+    suspended operation keeps the old channel, and closes it in the end.
+    """
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._link = Link(node)
-        self._lock = node.runtime.new_lock()
-        # The answers to `visit` on the current connection, by room.
-        self._visits: dict[str, Json] = {}
+        self._current = Channel(node)
+        self._open_channels = {self._current}
+        self._is_closed = False
+
+    @property
+    def is_connected(self) -> bool:
+        return self._current.is_connected
 
     def close(self) -> None:
-        self._link.close()
+        self._is_closed = True
+        for channel in list(self._open_channels):
+            channel.close()
 
     def check_open(self) -> None:
-        self._link.check_open()
+        if self._is_closed:
+            raise ClosedError("close() has been called; connect or subscribe again")
 
     async def query(self, command: Json, wait: float = limits.ANSWER_TIMEOUT) -> Json:
         """Run a command that has no side effects. Wait up to `wait` seconds for the node to return."""
-        return await self._run(lambda connection: connection.call(command), wait)
-
-    async def publish(self, path: str, data: bytes, *, retain: bool, queue: bool, confirm: bool, wait: float) -> str:
-        room, subject = subjects.split_subject(path)
-        protocol.check_payload(data)
-        if len(data) > limits.PAYLOAD_BYTES:
-            text = f"a message has at most {limits.PAYLOAD_BYTES} bytes; split it, or use 'warren send-file'"
-            raise PayloadTooLargeError(text, "too_long")
-        # With `impatient`, the node refuses at once if it has no receiver, so that waiting blocks no other publisher.
-        fields = {"room": room, "subject": subject, "retain": retain, "queue": queue, "impatient": True}
-        is_large = len(data) > limits.SMALL_PAYLOAD_BYTES
-        timeout = limits.SLOW_ANSWER_TIMEOUT if is_large else limits.ANSWER_TIMEOUT
-
-        async def attempt(connection: Connection) -> str:
-            visit = await self._visit(connection, room)
-            if is_large:
-                command = await _send_all_but_last_part(connection, fields, data)
-            else:
-                command = {"cmd": "send", **fields, "bytes": protocol.encode_payload(data)}
-            answer = await _commit(connection, command, timeout)
-            self._node.note_privacy(room, answer)
-            # A node that cannot queue, such as one that only visits the room, keeps no copy for members to fetch.
-            if confirm or "queue" not in visit:
-                await _confirm(connection, room)
-            return str(answer["messageId"])
-
-        return await self._run(attempt, wait)
-
-    async def _visit(self, connection: Connection, room: str) -> Json:
-        if room not in self._visits:
-            self._visits[room] = await connection.call(self._node.visit_command(room, receives=False))
-            if warning := self._visits[room].get("warning"):
-                log.warning("%s", warning)
-        return self._visits[room]
-
-    async def _run(self, operation: Callable[[Connection], Awaitable[T]], wait: float) -> T:
         deadline = Deadline(wait, "the node")
         backoff = Backoff(self._node.runtime)
         while True:
-            was_connected = self._link.connection is not None
+            was_connected = self.is_connected
             try:
-                return await self._attempt(operation)
-            except (*TRANSIENT_ERRORS, NoReceiversError) as error:
+                return await self.run(lambda channel: channel.call(command))
+            except TRANSIENT_ERRORS as error:
                 self.check_open()
                 # An old connection may have led to a node that has since been restarted.
                 if was_connected and isinstance(error, NodeUnavailableError):
@@ -89,62 +57,48 @@ class Commands:
                 if not await backoff.pause(deadline):
                     raise
 
-    async def _attempt(self, operation: Callable[[Connection], Awaitable[T]]) -> T:
-        async with self._lock():
-            if self._link.connection is None:
-                self._visits.clear()
-            try:
-                return await operation(self._link.connect())
-            except RefusedError:
-                raise
-            except BaseException:
-                # An answer may be outstanding, and the next operation must not take it for its own.
-                self._link.disconnect()
-                raise
-            finally:
-                # Without a visit, the connection would only take up a slot and collect the messages of all rooms.
-                if not self._visits:
-                    self._link.disconnect()
-
-
-async def _send_all_but_last_part(connection: Connection, fields: Json, data: bytes) -> Json:
-    """Upload a large payload, and return the command for its last part. The node publishes nothing before that."""
-    command = {"cmd": "send_large", **fields, "size": len(data)}
-    for offset in range(0, len(data), limits.PART_BYTES):
-        await connection.call(command, Deadline.for_answer(limits.SLOW_ANSWER_TIMEOUT))
-        command = {"cmd": "append", "bytes": protocol.encode_payload(data[offset : offset + limits.PART_BYTES])}
-    return command
-
-
-async def _commit(connection: Connection, command: Json, timeout: float) -> Json:
-    """Send the command that publishes a message. Raise `OutcomeUnknownError` unless the result is certain."""
-    deadline = Deadline.for_answer(timeout)
-    connection.write_json(command)
-    try:
-        # If the connection is lost here, the node has not got the whole command, and the caller may repeat it.
-        await connection.flush(deadline)
-    except TimeoutError as error:
-        raise _outcome_unknown(error) from error
-    try:
-        return await connection.read_answer(deadline)
-    except protocol.UnsentError:
-        raise
-    except RefusedError as error:
-        if error.code != "not_stored":
+    async def run(self, operation: Callable[[Channel], Awaitable[T]]) -> T:
+        """Run an operation once, on a channel that nothing else uses meanwhile."""
+        channel = await self._acquire()
+        try:
+            channel.is_busy = True
+            channel.operation_count += 1
+            self.check_open()
+            return await operation(channel)
+        except NodeUnavailableError:
+            # A node that is stopping may still answer, but only with this error.
+            channel.disconnect()
             raise
-        raise OutcomeUnknownError(f"{error}; the message was sent, so publishing it again can duplicate it") from error
-    except WarrenError as error:
-        raise _outcome_unknown(error) from error
+        finally:
+            channel.tidy()
+            channel.is_busy = False
+            self._release(channel)
 
+    async def _acquire(self) -> Channel:
+        while True:
+            self.check_open()
+            channel = self._current
+            operation_count = channel.operation_count
+            if channel.process_id != os.getpid():
+                is_unavailable = True
+            elif not await channel.mutex.acquire():
+                is_unavailable = channel.operation_count == operation_count
+            elif channel.is_busy:
+                # The mutex is reentrant, so this call has interrupted an operation of its own thread.
+                channel.mutex.release()
+                is_unavailable = True
+            elif channel is self._current:
+                return channel
+            else:
+                self._release(channel)
+                continue
+            if is_unavailable and channel is self._current:
+                replacement = Channel(self._node)
+                self._open_channels.add(replacement)
+                self._current = replacement
 
-async def _confirm(connection: Connection, room: str) -> None:
-    try:
-        await connection.call({"cmd": "confirm", "room": room}, Deadline.for_answer(limits.SLOW_ANSWER_TIMEOUT))
-    except WarrenError as error:
-        raise _outcome_unknown(error) from error
-
-
-def _outcome_unknown(cause: WarrenError) -> OutcomeUnknownError:
-    return OutcomeUnknownError(
-        f"the message may or may not have arrived ({cause}); publish it again only if a duplicate does no harm"
-    )
+    def _release(self, channel: Channel) -> None:
+        if channel is not self._current:
+            channel.disconnect()
+            self._open_channels.discard(channel)
+        channel.mutex.release()

@@ -1,8 +1,9 @@
 """One buffered socket, which carries JSON lines or a request and its response."""
 
 import json
+import os
 import socket
-import threading
+import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -24,7 +25,7 @@ class Connection:
     """A non-blocking socket with its buffers.
 
     An operation that times out or is cancelled loses no bytes, so the caller can repeat it. Only `close` may be
-    called while another operation is in progress.
+    called while another operation is in progress. It takes no lock, so a signal handler can call it at any point.
     """
 
     def __init__(self, runtime: Runtime, sock: socket.socket) -> None:
@@ -33,9 +34,16 @@ class Connection:
         self._socket = sock
         self._input = bytearray()
         self._output = bytearray()
-        self._state_lock = threading.Lock()
-        self._is_in_use = False
+        # One entry for each operation in progress. Unlike `+=`, adding and removing an entry are atomic.
+        self._users: list[None] = []
         self._is_closed = False
+        self._process_id = os.getpid()
+        _connections.add(self)
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a fork of the one that owns the connection, and so must not touch it."""
+        return self._process_id != os.getpid()
 
     @classmethod
     def open(cls, runtime: Runtime, path: str) -> "Connection":
@@ -55,12 +63,14 @@ class Connection:
 
     def close(self) -> None:
         """Close the socket. An operation in progress fails with `ConnectionLostError`."""
-        with self._state_lock:
+        if self.is_inherited:
+            # `shutdown` would also end the connection of the parent.
             self._is_closed = True
-            with suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RDWR)
-            if not self._is_in_use:
-                self._socket.close()
+            self._socket.close()
+            return
+        with suppress(ConnectionLostError, OSError), self._use():
+            self._is_closed = True
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def write(self, data: bytes) -> None:
         """Queue bytes. `flush` sends them, and so does the next read."""
@@ -77,6 +87,13 @@ class Connection:
                 except BlockingIOError:
                     await self._wait(deadline, for_writing=True)
 
+    async def try_flush(self, deadline: Deadline) -> bool:
+        """Like `flush`, but if the connection is lost, return whether any of the queued bytes were sent."""
+        queued_length = len(self._output)
+        with suppress(ConnectionLostError):
+            await self.flush(deadline)
+        return len(self._output) < queued_length
+
     async def read_line(self, deadline: Deadline, limit: int = limits.LINE_BYTES) -> bytes:
         """Return the next line without its newline."""
         searched = 0
@@ -92,9 +109,13 @@ class Connection:
             await self._fill(deadline)
         return self._take(length)
 
+    async def read_json(self, deadline: Deadline) -> Json:
+        event: Json = json.loads(await self.read_line(deadline))
+        return event
+
     async def read_event(self, deadline: Deadline) -> Json:
         """Return the next event or answer. Raise the errors that concern the whole connection."""
-        event: Json = json.loads(await self.read_line(deadline))
+        event = await self.read_json(deadline)
         if event.get("error") in ("too_many_clients", "bad_json"):
             raise protocol.error_from(event)
         return event
@@ -149,16 +170,26 @@ class Connection:
     @contextmanager
     def _use(self) -> Iterator[None]:
         """Keep the descriptor open during an operation, since its number could otherwise be reused meanwhile."""
-        with self._state_lock:
+        self._users.append(None)
+        try:
             if self._is_closed:
                 raise ConnectionLostError()
-            self._is_in_use = True
-        try:
             yield
         except ConnectionError as error:
             raise ConnectionLostError() from error
         finally:
-            with self._state_lock:
-                self._is_in_use = False
-                if self._is_closed:
-                    self._socket.close()
+            self._users.pop()
+            if self._is_closed and not self._users:
+                self._socket.close()
+
+
+_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+
+
+def _close_inherited() -> None:
+    """Close a child's copies of the sockets, which would hide the end of the parent from the node and from callers."""
+    for connection in list(_connections):
+        connection.close()
+
+
+os.register_at_fork(after_in_child=_close_inherited)

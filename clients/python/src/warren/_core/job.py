@@ -4,7 +4,9 @@ import json
 import os
 import selectors
 import subprocess
+import tempfile
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import IO
 
 from ..errors import ClosedError, ExecutableNotFoundError, InvalidArgumentError, JobError, JobTimeoutError
@@ -48,6 +50,8 @@ def options(
     for option, text in (("--on=", on), ("--room=", room)):
         if text is not None:
             words.append(option + text)
+    if timeout is not None and timeout > limits.JOB_TIMEOUT:
+        timeout = None
     for option, seconds in (("--timeout=", timeout), ("--wait=", wait)):
         if seconds is not None:
             words.append(f"{option}{min(seconds, limits.FOREVER) * 1000.0:.0f}ms")
@@ -61,6 +65,7 @@ class Job:
         self._node = node
         self._executable = os.fspath(executable)
         self._process: subprocess.Popen[bytes] | None = None
+        self._parent_id = os.getpid()
         self._is_closed = False
 
     async def run(self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]) -> JobResult:
@@ -92,10 +97,13 @@ class Job:
         self._kill()
 
     def _kill(self) -> None:
-        if process := self._process:
+        # After a fork, the job stays with the parent.
+        if (process := self._process) and self._parent_id == os.getpid():
             # `warren exec` would pass SIGTERM on to the program, which could ignore it.
             process.kill()
-            process.wait()
+            # Without a timeout, a signal handler would deadlock on the lock of a `wait` that it has interrupted.
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(limits.KILLED_JOB_WAIT)
 
     def _check_open(self) -> None:
         if self._is_closed:
@@ -162,8 +170,11 @@ def _write_some(pipe: int, data: memoryview) -> memoryview:
 
 
 def _report_file() -> IO[bytes]:
-    """Return a file in memory for the messages of warren, which the program cannot write to."""
+    """Return a file without a name for the messages of warren, which the program cannot write to."""
     try:
+        # A Python that was built for an old C library, such as that of conda-forge, lacks this function.
+        if not hasattr(os, "memfd_create"):
+            return tempfile.TemporaryFile()
         return open(os.memfd_create("report"), "rb")
     except OSError as error:
         raise JobError(f"cannot start a job ({error.strerror})") from error

@@ -9,6 +9,13 @@ PAYLOAD_BYTES = 16 * 1024 * 1024
 # Size of one part of a large payload. In base64 it still fits the node's limit of 102,400 bytes for a line.
 PART_BYTES = 64 * 1024
 
+# Maximum number of messages that are written before their answers are read. The node reads no further ahead.
+WINDOW_MESSAGES = 128
+
+# Maximum size of the commands for those messages. They must fit the socket's buffer of about 200 kB, because the
+# node stops reading while its own output is not read.
+WINDOW_BYTES = 64 * 1024
+
 # The limit of `warren ask` and `warren serve` for a request or a response.
 REQUEST_BYTES = 1024 * 1024
 
@@ -25,6 +32,9 @@ READ_BYTES = 64 * 1024
 # Maximum size of a job's two outputs together. They are held in memory, which a program that prints without end
 # would otherwise exhaust. This is far more than the log of a test, and still fits a Pi.
 JOB_OUTPUT_BYTES = 64 * 1024 * 1024
+
+# The longest `--timeout` of `warren exec`. With a longer one, only the board's own limit applies.
+JOB_TIMEOUT = 86_400.0
 
 # Length of the positions in a cursor at which the node is asked to merge them. The node's own part of a cursor has
 # up to 64 KiB, and both must fit into one line.
@@ -44,6 +54,17 @@ ANSWER_TIMEOUT = 30.0
 
 # The same for a large payload or a confirmation, for which the node may wait 10 minutes on a slow link.
 SLOW_ANSWER_TIMEOUT = ANSWER_TIMEOUT + 600.0
+
+# How long a thread waits for another thread's command before it opens a new connection. Commands normally take
+# milliseconds, so the other thread is slow or suspended. A client opens at most one connection in this time.
+STUCK_COMMAND_WAIT = 1.0
+
+# How long `close` waits for callbacks in a signal handler or finalizer, where they may need a lock of the interrupted
+# code. It is well below the 10 s after which Docker kills a program.
+INTERRUPTING_CLOSE_WAIT = 3.0
+
+# How long `close` waits for the killed process of a job. The wait fails only if it has interrupted another such wait.
+KILLED_JOB_WAIT = 1.0
 
 # How long `publish` waits for the node and for a receiver by default, as `warren pub` does.
 PUBLISH_WAIT = 30.0

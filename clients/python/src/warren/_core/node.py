@@ -24,6 +24,7 @@ class Node:
         self.path = path
         self._private_only = private_only
         self._private_rooms: set[str] = set()
+        self._warnings: dict[str, str | None] = {}
 
     def visit_command(self, room: str, *, receives: bool) -> Json:
         """Return the command that keeps the node in a room for as long as the connection lasts."""
@@ -35,6 +36,14 @@ class Node:
         """Remember the room as private if the answer says so."""
         if answer.get("private"):
             self._private_rooms.add(room)
+
+    def note_warning(self, room: str, answer: Json) -> None:
+        """Log the warning in an answer to `visit`, but only once, since the log's handler may publish too."""
+        warning = answer.get("warning")
+        is_new = warning != self._warnings.get(room)
+        self._warnings[room] = warning
+        if warning and is_new:
+            log.warning("%s", warning)
 
 
 class Link:
@@ -54,6 +63,7 @@ class Link:
     def connect(self) -> Connection:
         """Return the current connection, or open a new one."""
         self.check_open()
+        self.drop_inherited()
         connection = self.connection
         if connection is None:
             connection = self.connection = Connection.open(self.node.runtime, self.node.path)
@@ -61,6 +71,11 @@ class Link:
             if self._is_closed:
                 self.disconnect()
         return connection
+
+    def drop_inherited(self) -> None:
+        """Forget a connection of the parent process, with the bytes that it has buffered."""
+        if (connection := self.connection) and connection.is_inherited:
+            self.disconnect()
 
     def replace(self, connection: Connection) -> None:
         """Use a connection that the node has passed over the current one, which stays open as `origin`."""
@@ -118,6 +133,7 @@ class EventLink(Link):
                     raise deadline.error() from error
 
     async def _read(self, deadline: Deadline) -> Json:
+        self.drop_inherited()
         is_new = self.connection is None
         connection = self.connect()
         if is_new:

@@ -1,17 +1,23 @@
 """The two ways to wait: by blocking a thread, and in an asyncio event loop."""
 
 import asyncio
+import os
 import select
+import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Protocol, TypeVar, cast
 
+from . import limits
+from .interruptions import is_interrupting
+
 T = TypeVar("T")
 
-# Waits until a spawned coroutine has finished.
-Join = Callable[[], Awaitable[None]]
+# Waits until a spawned coroutine has finished. In a signal handler or finalizer, it gives up at the time that it is
+# given, by `time.monotonic`.
+Join = Callable[[float | None], Awaitable[None]]
 
 # Returns a context in which a mutex is held.
 Lock = Callable[[], AbstractAsyncContextManager[Any]]
@@ -24,6 +30,16 @@ class Pollable(Protocol):
         """Return the file descriptor."""
 
 
+class Mutex(Protocol):
+    """A mutex that no caller waits for while its holder is suspended by a signal handler or finalizer."""
+
+    async def acquire(self) -> bool:
+        """Return false if another thread keeps the mutex for long. The thread that has it can acquire it again."""
+
+    def release(self) -> None:
+        """Undo one successful `acquire`."""
+
+
 class Runtime(Protocol):
     """Everything in the client that waits."""
 
@@ -34,7 +50,13 @@ class Runtime(Protocol):
         """Pause the caller."""
 
     def new_lock(self) -> Lock:
-        """Create a mutex."""
+        """Create a lock for the client's own threads or tasks."""
+
+    def new_mutex(self) -> Mutex:
+        """Create a mutex for the application's threads or tasks."""
+
+    def is_cancelling(self) -> bool:
+        """Whether the spawned coroutine that calls this has been told to end."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> Join:
         """Run a coroutine in the background."""
@@ -48,6 +70,47 @@ def run_blocking(work: Coroutine[Any, Any, T]) -> T:
         return cast(T, finished.value)
     work.close()
     raise RuntimeError("a coroutine of the blocking client has suspended")
+
+
+class _ThreadMutex:
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+
+    async def acquire(self) -> bool:
+        return self._lock.acquire(timeout=limits.STUCK_COMMAND_WAIT)
+
+    def release(self) -> None:
+        self._lock.release()
+
+
+class _Thread:
+    """A thread that a signal handler can join while the code that it has interrupted does the same."""
+
+    def __init__(self, work: Coroutine[Any, Any, None]) -> None:
+        self._has_finished = False
+        # A held lock for each caller of `join`. `Thread.join` has one for all, on which such a handler can deadlock.
+        self._waiters: list[threading.Lock] = []
+        threading.Thread(target=self._run, args=(work,), name="warren", daemon=True).start()
+
+    async def join(self, give_up_at: float | None) -> None:
+        waiter = threading.Lock()
+        waiter.acquire()
+        self._waiters.append(waiter)
+        # Daemon threads no longer run while the interpreter shuts down.
+        if self._has_finished or sys.is_finalizing():
+            return
+        if give_up_at is not None:
+            if waiter.acquire(timeout=max(0.0, give_up_at - time.monotonic())) or is_interrupting():
+                return
+        waiter.acquire()
+
+    def _run(self, work: Coroutine[Any, Any, None]) -> None:
+        try:
+            run_blocking(work)
+        finally:
+            self._has_finished = True
+            while self._waiters:
+                self._waiters.pop().release()
 
 
 class BlockingRuntime:
@@ -71,14 +134,31 @@ class BlockingRuntime:
 
         return hold
 
+    def new_mutex(self) -> Mutex:
+        return _ThreadMutex()
+
+    def is_cancelling(self) -> bool:
+        return False
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> Join:
-        thread = threading.Thread(target=run_blocking, args=(work,), name="warren", daemon=True)
-        thread.start()
+        return _Thread(work).join
 
-        async def join() -> None:
-            thread.join()
 
-        return join
+if sys.version_info >= (3, 11):
+    _Task = asyncio.Task
+else:
+
+    class _Task(asyncio.Task[None]):
+        """A task with the method `cancelling` of Python 3.11."""
+
+        _cancel_count = 0
+
+        def cancel(self, msg: Any = None) -> bool:
+            self._cancel_count += 1
+            return super().cancel(msg)
+
+        def cancelling(self) -> int:
+            return self._cancel_count
 
 
 class AsyncioRuntime:
@@ -94,12 +174,16 @@ class AsyncioRuntime:
 
         watch = loop.add_writer if for_writing else loop.add_reader
         unwatch = loop.remove_writer if for_writing else loop.remove_reader
-        watch(file.fileno(), finish, True)
+        descriptor = file.fileno()
+        process_id = os.getpid()
+        watch(descriptor, finish, True)
         timer = None if timeout is None else loop.call_later(timeout, finish, False)
         try:
             return await result
         finally:
-            unwatch(file.fileno())
+            # A child that discards the tasks of its parent still shares the parent's epoll instance.
+            if os.getpid() == process_id:
+                unwatch(descriptor)
             if timer:
                 timer.cancel()
 
@@ -110,10 +194,17 @@ class AsyncioRuntime:
         lock = asyncio.Lock()
         return lambda: lock
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> Join:
-        task = asyncio.create_task(work, name="warren")
+    def new_mutex(self) -> Mutex:
+        return asyncio.Lock()
 
-        async def join() -> None:
+    def is_cancelling(self) -> bool:
+        task = asyncio.current_task()
+        return isinstance(task, _Task) and task.cancelling() > 0
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Join:
+        task = _Task(work, loop=asyncio.get_running_loop(), name="warren")
+
+        async def join(give_up_at: float | None) -> None:
             # Unlike awaiting the task, this leaves it running if the caller is cancelled.
             await asyncio.wait([task])
 

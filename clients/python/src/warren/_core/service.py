@@ -111,7 +111,9 @@ class Service(Resource):
             return requests.encode_frame(await self._handler(request))
         except ServiceError as error:
             return requests.encode_error(str(error))
-        except Exception as error:
+        except BaseException as error:
             # The text of an unexpected exception may contain secrets, so only its type leaves this machine.
             log.exception("the handler of '%s' has failed", self._name)
+            if not self.survives(error):
+                raise
             return requests.encode_error(f"the handler has failed with {type(error).__name__}; see the service's log")

@@ -12,6 +12,14 @@ def split_subject(path: str) -> tuple[str, str]:
     return room, subject
 
 
+def leaves_of(subject: str) -> str:
+    """Return the part of a subject by which a hub selects leaves: `all`, `to/NAME`, or nothing."""
+    first, _, rest = subject.partition("/")
+    if first == "to":
+        return f"to/{rest.partition('/')[0]}"
+    return first if first == "all" else ""
+
+
 def split_pattern(path: str) -> tuple[str, str]:
     """Return the room and the validated pattern."""
     room, _, pattern = path.partition("/")

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from ..errors import GapError, RefusedError, WarrenError
 from ..models import Gap, Message
-from . import limits, protocol, subjects
+from . import protocol, subjects
 from .cursor import Cursor, merge
 from .download import Download
 from .node import EventLink, Node, log
@@ -98,8 +98,10 @@ class Subscription(Resource):
                 await self._on_gap(item)
             else:
                 log.warning("%s", item)
-        except Exception:
+        except BaseException as error:
             log.exception("the callback for '%s' has failed", self._path)
+            if not self.survives(error):
+                raise
 
     async def _next_item(self, deadline: Deadline) -> Message | Gap:
         with self.sole_reader():
