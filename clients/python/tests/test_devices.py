@@ -41,6 +41,14 @@ class Devices(unittest.IsolatedAsyncioTestCase):
         pi = self.device("pi")
         self.assertEqual((pi.caller, pi.caller_id), ("ada", self.ada.peer_id))
 
+    def test_devices_have_their_version_backlog_and_faults(self) -> None:
+        self.assertEqual(self.device("ada").version, self.ada.call(cmd="whoami")["version"])
+        self.assertEqual((self.device("ada").backlog, self.device("ada").faults), (0, ()))
+        client = Node(self, "bob", "--room", "den", "--history", "/dev/null/history", history=False).connect()
+        (fault,) = eventually(lambda: client.devices("den")[0].faults)
+        self.assertTrue(fault.kind)
+        self.assertIn("/dev/null/history", fault.message)
+
     def test_an_offline_device_is_listed(self) -> None:
         self.pi.stop()
         eventually(lambda: not self.device("pi").online)

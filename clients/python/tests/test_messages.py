@@ -20,6 +20,7 @@ class BetweenNodes(TwoNodes):
         self.assertEqual((message.room, message.subject, message.data), ("den", "küche/temp", b"21.5"))
         self.assertEqual((message.sender, message.nick, message.id), (self.ada.peer_id, "ada", message_id))
         self.assertAlmostEqual(message.time, time.time(), delta=PATIENCE)
+        self.assertEqual(message.taken, message.time)
         self.assertFalse(message.retained)
 
     def test_payloads_of_every_kind_arrive_unchanged_and_in_order(self):
