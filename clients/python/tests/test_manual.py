@@ -8,11 +8,13 @@ import importlib.metadata
 import importlib.resources
 import os
 import re
+import sqlite3
 import sys
+import time
 import unittest
 from pathlib import Path
 
-from nodes import PATIENCE, WARREN, Node
+from nodes import PATIENCE, WARREN, Node, eventually, numbers
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs/use/programs.md").read_text()
@@ -54,6 +56,47 @@ class PythonExamples(unittest.TestCase):
                     self.assertEqual(process.wait(PATIENCE), 0, (node.home / "log").read_text())
                 for text in expected:
                     self.assertIn(text, process.stdout.readline().decode())
+
+
+class FleetGuide(unittest.TestCase):
+    def test_each_reading_is_stored_once_with_its_device_and_true_time(self):
+        ((_, code),) = blocks((ROOT / "docs/guides/fleet.md").read_text(), "python")
+        collector = Node(self, "collector", "--remember")
+        sensor = collector.invite_leaf("cellar", "plant").connect()
+        self.addCleanup(os.chdir, Path.cwd())
+        os.chdir(collector.home)
+        database = sqlite3.connect("readings.db", timeout=PATIENCE)
+        self.addCleanup(database.close)
+
+        def rows():
+            if not database.execute("SELECT 1 FROM sqlite_master WHERE name = 'readings'").fetchall():
+                return []
+            return database.execute("SELECT device, taken, value FROM readings ORDER BY rowid").fetchall()
+
+        collector.stop()
+        began = time.time()
+        sensor.publish_many((("plant/cellar/temp", data) for data in numbers(0, 600)), queue=True)
+        ended = time.time()
+        collector.start()
+        # The program is killed while it works, and then once more after it has caught up.
+        for count in (1, 600):
+            program = collector.spawn("-c", code, program=sys.executable)
+            eventually(lambda count=count: len(rows()) >= count)
+            program.kill()
+            program.wait()
+        collector.spawn("-c", code, program=sys.executable)
+        sensor.publish("plant/cellar/temp", b"\xff", queue=True)
+        sensor.publish("plant/cellar/temp", b"600", queue=True)
+        eventually(lambda: rows()[-1][2] == 600)
+
+        devices, times, values = zip(*rows(), strict=True)
+        self.assertEqual(set(devices), {"cellar"})
+        self.assertEqual(list(values), [*range(600), "\ufffd", 600])
+        first = collector.connect().subscribe("plant/+/temp", since=0).next_msg(PATIENCE)
+        self.assertEqual(times[0], first.taken)
+        self.assertLess(first.taken, first.time)
+        for taken in times[:600]:
+            self.assertAlmostEqual(taken, (began + ended) / 2, delta=(ended - began) / 2 + 1)
 
 
 class Copies(unittest.TestCase):
