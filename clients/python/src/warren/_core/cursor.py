@@ -33,8 +33,8 @@ class Cursor:
 async def merge(node: Node, follow: Json) -> Cursor:
     """Return the short form of the cursor in a `follow` command.
 
-    The command gets a connection of its own. On that of the subscription, it would make the node repeat all events
-    that are on their way, and stop sending the older retained messages that it receives later.
+    The command gets a connection of its own. On that of the subscription, events of the earlier `follow` that
+    are on their way could follow the answer, and would come twice.
     """
     with closing(Link(node)) as link:
         answer = await link.connect().call(follow, Deadline.for_answer(limits.MERGE_TIMEOUT))

@@ -41,7 +41,7 @@ JOB_TIMEOUT = 86_400.0
 CURSOR_POSITIONS_CHARS = 32 * 1024
 
 # How long a read waits for the node to merge a cursor. The wait can exceed the read's own timeout, so it is short.
-MERGE_TIMEOUT = 1.0
+MERGE_TIMEOUT = 5.0
 
 # The number of retained messages to ask for. `history` needs a limit, and no node keeps this many.
 RETAINED = 2**31 - 1

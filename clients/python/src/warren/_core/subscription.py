@@ -174,8 +174,8 @@ class Subscription(Resource):
         try:
             self._cursor = await merge(self._node, self._follow_command())
         except WarrenError:
-            # The node may have no slot for another connection. Following again also yields a merged cursor.
-            self._link.send(self._begin_follow())
+            # The node may have no slot for another connection. Reconnecting also yields a merged cursor.
+            self._link.disconnect()
 
     def _greeting(self) -> list[Json]:
         # `visit` and `listen` make this subscription count as a receiver. `listen` comes last, since a publisher
