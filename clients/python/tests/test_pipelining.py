@@ -12,6 +12,7 @@ from stand_in import OK, stand_in
 
 import warren
 import warren.aio
+from warren._core import limits
 
 NO_PEERS = {"event": "error", "error": "no_peers", "message": "nobody is there"}
 UNSENT = {"event": "error", "error": "ended", "message": "stopping", "unsent": True}
@@ -22,10 +23,12 @@ def pairs(start, end, subject="den/n"):
 
 
 class OnOneNode(unittest.IsolatedAsyncioTestCase):
+    def setUp(self):
+        self.node = Node(self, "ada", "--room", "den", "--room", "attic")
+
     async def asyncSetUp(self):
         # The debug mode makes thousands of tasks slow, and reports each blocking read.
         asyncio.get_running_loop().set_debug(False)
-        self.node = Node(self, "ada", "--room", "den", "--room", "attic")
         self.blocking = self.node.connect()
         self.client = await warren.aio.connect(self.node.control)
         self.addAsyncCleanup(self.client.close)
@@ -107,7 +110,7 @@ class OnOneNode(unittest.IsolatedAsyncioTestCase):
             for number, result in enumerate(results):
                 if not isinstance(result, warren.OutcomeUnknownError):
                     self.assertEqual(received.get(number), result)
-            self.assertIsInstance(results[-1], str)
+            self.assertLessEqual(sum(not isinstance(result, str) for result in results), limits.WINDOW_MESSAGES)
 
     async def test_closing_ends_all_waiting_calls(self):
         tasks = self.publishing(pairs(0, 300))
@@ -158,6 +161,19 @@ class WithAStandIn(unittest.IsolatedAsyncioTestCase):
     def test_messages_without_an_answer_are_not_repeated(self):
         results = ["0", "1", *[warren.OutcomeUnknownError] * 3]
         self.assertEqual(self.publish_five(None, None, ConnectionError), (results, [0, 1]))
+
+    def test_a_stopping_node_gets_no_further_window(self):
+        commands = []
+
+        def answer(command):
+            commands.append(command["cmd"])
+            if command["cmd"] == "send" and commands.count("visit") == 1:
+                return {**UNSENT, "unsent": False}
+            return {**OK, "queue": "disk", "messageId": "1"}
+
+        with warren.connect(stand_in(self, answer)) as client, self.assertRaises(warren.PublishManyError) as raised:
+            client.publish_many(pairs(0, limits.WINDOW_MESSAGES + 5), queue=True)
+        self.assertEqual(raised.exception.results[limits.WINDOW_MESSAGES :], ["1"] * 5)
 
     async def test_a_cancelled_confirmation_holds_up_nothing(self):
         is_confirming = threading.Event()

@@ -32,10 +32,13 @@ async def send(channel: Channel, window: list[Publication]) -> None:
     keeps_copy = "queue" in visit
     unconfirmed: dict[Publication, str] = {}
     refused: dict[Publication, WarrenError] = {}
+    stopping: WarrenError | None = None
     for message in window:
         answer = await channel.read_answer(Deadline.for_answer(timeout))
         if answer["event"] == "error" and answer["error"] != "not_stored":
             error = protocol.error_from(answer)
+            if answer["error"] == "ended":
+                stopping = error
             if answer["error"] != "ended" or isinstance(error, protocol.UnsentError):
                 message.may_be_sent = False
             if isinstance(error, _TEMPORARY_REFUSALS):
@@ -61,6 +64,9 @@ async def send(channel: Channel, window: list[Publication]) -> None:
         channel.accepting_lanes.pop(lane.room, None)
     if unconfirmed:
         await _confirm(channel, unconfirmed, sum(message.may_be_sent for message in window))
+    # A node that is stopping would leave the outcome of each further window unknown, too.
+    if stopping:
+        raise stopping
     if refused:
         raise next(iter(refused.values()))
 
