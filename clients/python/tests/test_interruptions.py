@@ -161,6 +161,23 @@ class Interruptions(unittest.TestCase):
         """
         self.assertEqual(self.run_program(program), "callback\nclosed\n")
 
+    def test_a_handler_that_interrupts_wait_lets_a_slow_callback_finish(self):
+        program = """
+            limits.INTERRUPTING_CLOSE_WAIT = 0
+            def callback(message):
+                main = threading.main_thread().ident
+                while sys._current_frames()[main].f_code.co_name != "join":
+                    time.sleep(0.01)
+                signal.pthread_kill(main, signal.SIGUSR1)
+                time.sleep(0.2)
+                print("callback")
+            signal.signal(signal.SIGUSR1, lambda *_: (client.close(), print("closed")))
+            subscription = client.subscribe("den/n", callback)
+            client.publish("den/n")
+            subscription.wait()
+        """
+        self.assertEqual(self.run_program(program), "callback\nclosed\n")
+
     def test_a_finalizer_publishes_and_closes_while_the_interpreter_exits(self):
         subscription = self.node.connect().subscribe("den/state")
         self.run_program("""
