@@ -75,13 +75,14 @@ class AnyDevice(unittest.IsolatedAsyncioTestCase):
         for tags in ("gpu", ["gpu", "big"]) * 3:
             self.assertEqual(self.caller.request_any("echo", tags=tags).name, "two")
         with self.assertRaisesRegex(warren.ServiceUnavailableError, "has no tag small"):
-            self.caller.request_any("echo", tags=["gpu", "small"])
+            self.caller.request_any("echo", tags=["gpu", "small"], timeout=2)
         self.ada.call(cmd="invite", room="lab", role="member")
-        self.assertRaises(warren.ServiceUnavailableError, self.caller.request_any, "echo", room="lab")
+        self.assertRaises(warren.ServiceUnavailableError, self.caller.request_any, "echo", room="lab", timeout=0.3)
         self.assertEqual(self.caller.request_any("echo", b"1", room="den").data, b"1")
 
     def test_bad_arguments_are_refused(self) -> None:
-        self.assertRaisesRegex(warren.ServiceUnavailableError, "no device serves", self.caller.request_any, "rest")
+        self.assertRaises(warren.ServiceUnavailableError, self.caller.request_any, "rest", timeout=0.3)
+        self.assertRaises(warren.InvalidArgumentError, self.caller.request_any, "echo", tags=["gpu"] * 2000)
         self.assertRaises(warren.InvalidArgumentError, self.caller.request_any, "/exec")
         self.assertRaises(warren.InvalidArgumentError, self.caller.request_any, "echo", tags="two words")
         self.assertRaises(TypeError, self.caller.request_any, "echo", tags=[1])
@@ -94,7 +95,7 @@ class AnyDevice(unittest.IsolatedAsyncioTestCase):
         requests = [self.ask(data) for data in sent]
         handled = [self.started.get(timeout=PATIENCE) for _ in self.servers]
         self.assertCountEqual([name for name, _ in handled], self.servers)
-        with self.assertRaisesRegex(warren.ServiceUnavailableError, "not sent.*waiting for a"):
+        with self.assertRaisesRegex(warren.ServiceUnavailableError, "waiting for a"):
             self.caller.request_any("work", b"4", timeout=0.7)
         self.may_finish.set()
         responses = [request.result(PATIENCE) for request in requests]

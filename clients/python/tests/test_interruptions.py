@@ -8,7 +8,7 @@ from nodes import PATIENCE, Node
 
 PRELUDE = """
 import gc, json, os, random, signal, sys, threading, time, weakref, warren
-from warren._core import channel, limits
+from warren._core import channel, latches, limits
 client = warren.connect()
 
 def during_next_answer(action):
@@ -166,7 +166,7 @@ class Interruptions(unittest.TestCase):
             limits.INTERRUPTING_CLOSE_WAIT = 0
             def callback(message):
                 main = threading.main_thread().ident
-                while sys._current_frames()[main].f_code.co_name != "join":
+                while sys._current_frames()[main].f_code is not latches.ThreadLatch.wait.__code__:
                     time.sleep(0.01)
                 signal.pthread_kill(main, signal.SIGUSR1)
                 time.sleep(0.2)

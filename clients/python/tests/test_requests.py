@@ -82,8 +82,8 @@ class Requests(TwoNodes):
     def test_a_service_is_offered_again_after_a_restart_until_it_is_closed(self):
         def is_served():
             try:
-                return self.caller.request(self.pi.peer_id, "echo", b"1") == b"1"
-            except (warren.ServiceUnavailableError, warren.OutcomeUnknownError):
+                return self.caller.request(self.pi.peer_id, "echo", b"1", timeout=1) == b"1"
+            except (warren.ServiceUnavailableError, warren.OutcomeUnknownError, warren.TimeoutError):
                 return False
 
         with self.server.serve("echo", echo, allow="room den"):

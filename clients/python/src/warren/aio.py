@@ -14,7 +14,7 @@ Calls of `publish` that wait at the same time, as in `asyncio.gather`, are sent 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, job, limits, members, publisher, service, subscription
+from ._core import client, job, limits, members, publisher, requests, service, subscription
 from ._core.job import StrPath
 from ._core.publication import Options
 from ._core.runtime import AsyncioRuntime
@@ -131,8 +131,8 @@ class Client(_Closable):
     async def request(
         self, peer: str, service: str, data: bytes = b"", *, timeout: float | None = limits.REQUEST_TIMEOUT
     ) -> bytes:
-        """Send a request to a service of another node, and return the response. See `warren.Client.request`."""
-        return await self._core.request(peer, service, data, timeout)
+        """Send a request to a service of a node, and return the response. See `warren.Client.request`."""
+        return (await self._core.requester.send(requests.at_peer(peer, service), data, timeout)).data
 
     async def request_any(
         self,
@@ -144,7 +144,7 @@ class Client(_Closable):
         timeout: float | None = limits.REQUEST_TIMEOUT,
     ) -> Response:
         """Send a request to one free device that offers a service. See `warren.Client.request_any`."""
-        return await self._core.request_any(service, data, tags, room, timeout)
+        return await self._core.requester.send(requests.at_any_device(service, tags, room), data, timeout)
 
     async def serve(
         self,
@@ -154,7 +154,7 @@ class Client(_Closable):
         allow: str | Iterable[str],
         jobs: int = limits.SERVICE_JOBS,
     ) -> "Service":
-        """Answer the requests of other nodes in up to `jobs` tasks. See `warren.Client.serve`."""
+        """Answer requests in up to `jobs` tasks. See `warren.Client.serve`."""
         core = service.Service(self._core.node, self._core.commands, name, handler, allow, jobs)
         return Service(await self._core.start(core))
 
@@ -261,6 +261,10 @@ class Service(_Closable):
         """Wait until the service is closed. Raise the error that has ended it, if any."""
         await self._core.wait()
 
+    async def drain(self, timeout: float | None = None) -> bool:
+        """Accept no new requests, answer those that the node has handed over, and close. See `warren.Service.drain`."""
+        return await self._core.drain(timeout)
+
     async def close(self) -> None:
-        """Withdraw the service, and wait for running handlers."""
+        """Withdraw the service, and answer the requests that the node has handed over."""
         await self._core.close()

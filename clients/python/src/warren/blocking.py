@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, job, limits, members, publisher, service, subscription
+from ._core import client, job, limits, members, publisher, requests, service, subscription
 from ._core.job import StrPath
 from ._core.publication import Options
 from ._core.runtime import BlockingRuntime, run_blocking
@@ -167,10 +167,10 @@ class Client(_Closable):
     def request(
         self, peer: str, service: str, data: bytes = b"", *, timeout: float | None = limits.REQUEST_TIMEOUT
     ) -> bytes:
-        """Send up to 1 MiB to a service of another node, and return the response, like `warren ask`.
+        """Send up to 1 MiB to a service of a node, and return the response, like `warren ask`.
 
         Args:
-            peer: The name or peer ID of the other node.
+            peer: The name or peer ID of that node, which can be the local one.
             service: The name that was given to `serve` or `warren serve` there.
             data: The request.
             timeout: How many seconds the whole exchange may take.
@@ -180,7 +180,7 @@ class Client(_Closable):
             ServiceError: The service has answered with an error.
             OutcomeUnknownError, TimeoutError: The service may have handled the request.
         """
-        return run_blocking(self._core.request(peer, service, data, timeout))
+        return run_blocking(self._core.requester.send(requests.at_peer(peer, service), data, timeout)).data
 
     def request_any(
         self,
@@ -193,7 +193,8 @@ class Client(_Closable):
     ) -> Response:
         """Send up to 1 MiB to one free device that offers a service, like `warren ask --any`.
 
-        While all such devices are busy, the request waits. It is never sent twice, even if the device fails.
+        The local node is a candidate too. While all such devices are busy or none is there, the request waits. It is
+        never sent twice, even if the device fails.
 
         Args:
             service: The name that was given to `serve` or `warren serve` on the devices.
@@ -207,7 +208,7 @@ class Client(_Closable):
             ServiceError: The service has answered with an error.
             OutcomeUnknownError, TimeoutError: The service may have handled the request.
         """
-        return run_blocking(self._core.request_any(service, data, tags, room, timeout))
+        return run_blocking(self._core.requester.send(requests.at_any_device(service, tags, room), data, timeout))
 
     def serve(
         self,
@@ -217,7 +218,7 @@ class Client(_Closable):
         allow: str | Iterable[str],
         jobs: int = limits.SERVICE_JOBS,
     ) -> "Service":
-        """Answer the requests of other nodes in the background, like `warren serve`.
+        """Answer requests in the background, like `warren serve`. Several processes can serve one name.
 
         Args:
             name: The name of the service.
@@ -363,8 +364,17 @@ class Service(_Closable):
         """Wait until the service is closed. Raise the error that has ended it, if any."""
         run_blocking(self._core.wait())
 
+    def drain(self, timeout: float | None = None) -> bool:
+        """Accept no new requests, answer those that the node has handed over, and close. Return whether all are done.
+
+        After `timeout` seconds, the remaining callers get `OutcomeUnknownError`, and nothing waits for their handlers
+        any more. A signal handler can call this. Without a timeout, it then waits only as long as `close` does. In a
+        callback or a service's handler, the call does not wait.
+        """
+        return run_blocking(self._core.drain(timeout))
+
     def close(self) -> None:
-        """Withdraw the service, and wait for running handlers."""
+        """Withdraw the service, and answer the requests that the node has handed over."""
         run_blocking(self._core.close())
 
 

@@ -59,7 +59,7 @@ class GapError(WarrenError):
 class ServiceError(WarrenError):
     """A service has answered a request with an error. A handler can raise it to choose the text.
 
-    After `request_any`, `sender` is the peer ID of the device that answered.
+    After a request, `sender` is the peer ID of the device that answered.
     """
 
     sender: str | None = None

@@ -1,22 +1,22 @@
 """Ties a client's connections together, so that closing the client closes them all."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
 from ..errors import NodeUnavailableError, TooManyClientsError
-from ..models import Device, JobResult, Member, Message, Response
-from . import discovery, limits, protocol, requests, subjects
+from ..models import Device, JobResult, Member, Message
+from . import discovery, limits, protocol, subjects
 from .commands import Commands
 from .download import Download
 from .job import Job, StrPath
-from .node import Link, Node
+from .node import Node
+from .requests import Requester
 from .resource import Resource, closing_limit
 from .runtime import Runtime
 from .timing import Deadline
 
 R = TypeVar("R", bound=Resource)
-Transfer = TypeVar("Transfer", Link, Download)
 
 
 class Client:
@@ -25,9 +25,10 @@ class Client:
     def __init__(self, node: Node, executable: StrPath) -> None:
         self.node = node
         self.commands = Commands(node)
+        self.requester = Requester(node)
         self.peer_id = ""
         self._resources: set[Resource] = set()
-        self._transfers: set[Link | Download] = set()
+        self._transfers: set[Download] = set()
         self._executable = executable
         self._jobs: set[Job] = set()
         self._is_closing = False
@@ -55,7 +56,7 @@ class Client:
         self._is_closing = True
         for job in list(self._jobs):
             job.close()
-        # Running callbacks may still publish, so the connection for commands closes last.
+        # Running callbacks may still publish and send requests, so the connections for those close last.
         resources = list(self._resources)
         try:
             for resource in resources:
@@ -65,6 +66,7 @@ class Client:
                 await resource.finish(give_up_at)
         finally:
             self.commands.close()
+            self.requester.close()
             # A callback may have subscribed meanwhile.
             for resource in list(self._resources):
                 resource.stop()
@@ -82,16 +84,6 @@ class Client:
             resource.stop()
             raise
         return resource
-
-    async def request(self, peer: str, service: str, data: bytes, timeout: float | None) -> bytes:
-        with self._track(Link(self.node)) as link:
-            return await requests.request(link, peer, service, data, timeout)
-
-    async def request_any(
-        self, service: str, data: bytes, tags: str | Iterable[str], room: str | None, timeout: float | None
-    ) -> Response:
-        with self._track(Link(self.node)) as link:
-            return await requests.request_any(link, service, data, protocol.tag_list(tags), room, timeout)
 
     async def exec(self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]) -> JobResult:
         job = Job(self.node, self._executable)
@@ -122,7 +114,7 @@ class Client:
         return sorted(messages, key=lambda message: message.subject)
 
     @contextmanager
-    def _track(self, transfer: Transfer) -> Iterator[Transfer]:
+    def _track(self, transfer: Download) -> Iterator[Download]:
         """Close a temporary connection at the end of the block, or earlier if the client is closed."""
         self._transfers.add(transfer)
         try:

@@ -1,17 +1,19 @@
-"""One buffered socket, which carries JSON lines or a request and its response."""
+"""One buffered socket, which carries lines and payloads."""
 
 import json
 import os
 import socket
 import weakref
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 from ..errors import AccessDeniedError, NodeUnavailableError, TooManyClientsError, WarrenError
 from . import limits, protocol
 from .protocol import Json
 from .runtime import Runtime
 from .timing import Deadline
+
+# A plain number, because an enum is slower to pass.
+_NO_SIGNAL = int(socket.MSG_NOSIGNAL)
 
 
 class ConnectionLostError(NodeUnavailableError):
@@ -24,17 +26,22 @@ class ConnectionLostError(NodeUnavailableError):
 class Connection:
     """A non-blocking socket with its buffers.
 
-    An operation that times out or is cancelled loses no bytes, so the caller can repeat it. Only `close` may be
-    called while another operation is in progress. It takes no lock, so a signal handler can call it at any point.
+    An operation that times out or is cancelled loses no bytes, so the caller can repeat it. Only `close` and
+    `end_writing` may be called while another operation is in progress, and `flush` during `read_socket`. The first
+    two take no lock, so a signal handler can call them at any point.
     """
 
     def __init__(self, runtime: Runtime, sock: socket.socket) -> None:
         sock.setblocking(False)
         self._runtime = runtime
         self._socket = sock
+        self._wait_readable = runtime.new_read_wait(sock)
+        # Whether the other end has closed, and all that it has sent is in the buffer.
+        self.has_ended = False
         self._input = bytearray()
         self._output = bytearray()
-        # One entry for each operation in progress. Unlike `+=`, adding and removing an entry are atomic.
+        # One entry for each operation in progress. It keeps the descriptor open, whose number could otherwise be
+        # reused meanwhile. Unlike `+=`, adding and removing an entry are atomic.
         self._users: list[None] = []
         self._is_closed = False
         self._process_id = os.getpid()
@@ -68,9 +75,12 @@ class Connection:
             self._is_closed = True
             self._socket.close()
             return
-        with suppress(ConnectionLostError, OSError), self._use():
-            self._is_closed = True
-            self._socket.shutdown(socket.SHUT_RDWR)
+        self._shut_down(socket.SHUT_RDWR)
+
+    def end_writing(self) -> None:
+        """Tell the other end that nothing more comes. Reading continues."""
+        if not self.is_inherited:
+            self._shut_down(socket.SHUT_WR)
 
     def write(self, data: bytes) -> None:
         """Queue bytes. `flush` sends them, and so does the next read."""
@@ -80,18 +90,29 @@ class Connection:
         self.write(protocol.encode(command))
 
     async def flush(self, deadline: Deadline) -> None:
-        with self._use():
-            while self._output:
+        if not await self.flush_unless_lost(deadline):
+            raise ConnectionLostError()
+
+    async def flush_unless_lost(self, deadline: Deadline) -> bool:
+        """Return false if the connection was lost before the last queued byte was sent."""
+        self._users.append(None)
+        try:
+            while self._output and not self._is_closed:
                 try:
-                    del self._output[: self._socket.send(self._output, socket.MSG_NOSIGNAL)]
+                    del self._output[: self._socket.send(self._output, _NO_SIGNAL)]
                 except BlockingIOError:
-                    await self._wait(deadline, for_writing=True)
+                    if not await self._runtime.wait_ready(self._socket, True, deadline.next_wait()):
+                        deadline.check()
+                except ConnectionError:
+                    break
+            return not self._output
+        finally:
+            self._end_use()
 
     async def try_flush(self, deadline: Deadline) -> bool:
         """Like `flush`, but if the connection is lost, return whether any of the queued bytes were sent."""
         queued_length = len(self._output)
-        with suppress(ConnectionLostError):
-            await self.flush(deadline)
+        await self.flush_unless_lost(deadline)
         return len(self._output) < queued_length
 
     async def read_line(self, deadline: Deadline, limit: int = limits.LINE_BYTES) -> bytes:
@@ -132,28 +153,44 @@ class Connection:
         self.write_json(command)
         return await self.read_answer(deadline or Deadline.for_answer())
 
-    async def read_socket(self, deadline: Deadline) -> tuple[bytes, socket.socket | None]:
-        """Receive some bytes, and the socket attached to them unless this process has too many open files."""
-        await self.flush(deadline)
-        with self._use():
-            await self._wait(deadline)
-            data, descriptors, _, _ = socket.recv_fds(self._socket, limits.READ_BYTES, 1)
+    async def read_socket(self, deadline: Deadline) -> socket.socket | None:
+        """Receive a byte, and return the socket attached to it unless this process has too many open files."""
+        data = b""
+        self._users.append(None)
+        try:
+            if not self._is_closed:
+                while not await self._wait_readable(deadline.next_wait()):
+                    deadline.check()
+                with suppress(ConnectionError):
+                    data, descriptors, _, _ = socket.recv_fds(self._socket, 1, 1)
+        finally:
+            self._end_use()
         if not data:
             raise ConnectionLostError()
         if not descriptors:
-            return data, None
+            return None
         received = socket.socket(fileno=descriptors[0])
         received.set_inheritable(False)
-        return data, received
+        return received
 
     async def _fill(self, deadline: Deadline) -> None:
         # If the other end has closed, what it sent before may say why.
-        with suppress(ConnectionLostError):
-            await self.flush(deadline)
-        with self._use():
-            await self._wait(deadline)
-            data = self._socket.recv(limits.READ_BYTES)
+        if self._output:
+            await self.flush_unless_lost(deadline)
+        self._users.append(None)
+        try:
+            if self._is_closed:
+                raise ConnectionLostError()
+            while not await self._wait_readable(deadline.next_wait()):
+                deadline.check()
+            try:
+                data = self._socket.recv(limits.READ_BYTES)
+            except ConnectionError:
+                data = b""
+        finally:
+            self._end_use()
         if not data:
+            self.has_ended = not self._is_closed
             raise ConnectionLostError()
         self._input += data
 
@@ -162,25 +199,21 @@ class Connection:
         del self._input[:length]
         return data
 
-    async def _wait(self, deadline: Deadline, for_writing: bool = False) -> None:
-        while not await self._runtime.wait_ready(self._socket, for_writing, deadline.next_wait()):
-            if deadline.remaining() == 0:
-                raise deadline.error()
-
-    @contextmanager
-    def _use(self) -> Iterator[None]:
-        """Keep the descriptor open during an operation, since its number could otherwise be reused meanwhile."""
+    def _shut_down(self, how: int) -> None:
         self._users.append(None)
         try:
-            if self._is_closed:
-                raise ConnectionLostError()
-            yield
-        except ConnectionError as error:
-            raise ConnectionLostError() from error
+            if not self._is_closed:
+                if how == socket.SHUT_RDWR:
+                    self._is_closed = True
+                with suppress(OSError):
+                    self._socket.shutdown(how)
         finally:
-            self._users.pop()
-            if self._is_closed and not self._users:
-                self._socket.close()
+            self._end_use()
+
+    def _end_use(self) -> None:
+        self._users.pop()
+        if self._is_closed and not self._users:
+            self._socket.close()
 
 
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()

@@ -72,6 +72,22 @@ PUBLISH_WAIT = 30.0
 # How long `request` waits by default, as `warren ask` does.
 REQUEST_TIMEOUT = 60.0
 
+# How long after a request's timeout the node has to report that. Its answer says whether the request was sent.
+REQUEST_GRACE = 1.0
+
+# Maximum size of the names and tags of a request, in JSON. With the numbers, they fit the node's 8 KiB for the line.
+REQUEST_HEAD_BYTES = 8000
+
+# Maximum number of idle connections that are kept for requests. Each counts as a client, and a small node has only 8.
+IDLE_REQUEST_CONNECTIONS = 4
+
+# Number of request lines, and of answer lines, that are kept to spare their JSON coding. Most programs repeat a few.
+CACHED_LINES = 256
+
+# How long a closing service without requests waits for the node to close its lanes. A node that works does so at once,
+# unless it has promised a worker to a caller, for which it waits up to 30 s.
+IDLE_DRAIN_WAIT = 30.0
+
 # How long a service waits for a caller to send its request or take the response, as `warren serve` does.
 CALLER_TIMEOUT = 30.0
 

@@ -52,8 +52,6 @@ class Link:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.connection: Connection | None = None
-        # The connection over which the node has passed `connection`, if any.
-        self.origin: Connection | None = None
         self._is_closed = False
 
     def check_open(self) -> None:
@@ -77,22 +75,11 @@ class Link:
         if (connection := self.connection) and connection.is_inherited:
             self.disconnect()
 
-    def replace(self, connection: Connection) -> None:
-        """Use a connection that the node has passed over the current one, which stays open as `origin`."""
-        self.origin = self.connection
-        self.connection = connection
-        # Another thread may have closed the link without seeing this connection.
-        if self._is_closed:
-            self.disconnect()
-        self.check_open()
-
     def disconnect(self) -> None:
-        connections = (self.connection, self.origin)
+        connection = self.connection
         self.connection = None
-        self.origin = None
-        for connection in connections:
-            if connection:
-                connection.close()
+        if connection:
+            connection.close()
 
     def close(self) -> None:
         self._is_closed = True

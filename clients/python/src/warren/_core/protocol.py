@@ -7,6 +7,7 @@ from typing import Any
 
 from .. import errors
 from ..models import Device, Fault, Gap, Member, Message
+from . import limits
 
 # A command, an answer or an event.
 Json = dict[str, Any]
@@ -33,6 +34,17 @@ def encode(command: Json) -> bytes:
 def check_payload(data: object) -> None:
     if not isinstance(data, (bytes, bytearray, memoryview)):
         raise TypeError(f"a payload must be bytes, not {type(data).__name__}; use str(value).encode()")
+
+
+def request_payload(data: bytes) -> bytes:
+    """Check a request or a response, and return it as `bytes`, whose length is that on the wire."""
+    if type(data) is not bytes:
+        check_payload(data)
+        data = bytes(data)
+    if len(data) > limits.REQUEST_BYTES:
+        text = f"a request or response has at most {limits.REQUEST_BYTES} bytes; publish larger data instead"
+        raise errors.PayloadTooLargeError(text, "too_long")
+    return data
 
 
 def tag_list(tags: str | Iterable[str]) -> list[str]:
@@ -76,6 +88,8 @@ def error_from(event: Json) -> errors.WarrenError:
         return errors.TooManyClientsError(f"{text} (each client and each subscription counts; close unused ones)")
     if code == "ended":
         return (UnsentError if event.get("unsent") else errors.NodeUnavailableError)(f"{text}; start the node again")
+    if code == "bad_value" and text.startswith("'upgrade' is one of"):
+        return errors.RefusedError("the node is older than this client; upgrade warren, and restart the node", code)
     if event.get("opening"):
         return errors.RoomNotOpenError(text, code)
     error_class, advice = _REFUSALS.get(code, (errors.RefusedError, ""))

@@ -1,141 +1,196 @@
-"""Requests to a peer's service, in the format of `warren ask` and `warren serve`.
+"""Sends requests through the node, which keeps the streams, chooses devices and enforces the timeout.
 
-A stream carries one request and one response. Each is its length in decimal, a newline and the payload. A response
-can be the line `error TEXT` instead.
+docs/reference/json.md has the format of the upgrade `request`.
 """
 
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from typing import TypeVar
+import functools
+import json
+import math
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from ..errors import (
+    ClosedError,
     InvalidArgumentError,
     NodeUnavailableError,
     OutcomeUnknownError,
-    PayloadTooLargeError,
     ServiceError,
-    ServiceUnavailableError,
     TimeoutError,
     WarrenError,
 )
 from ..models import Response
 from . import limits, protocol
 from .connection import Connection, ConnectionLostError
-from .node import Link
+from .node import Node
 from .protocol import Json
 from .timing import Backoff, Deadline
 
-T = TypeVar("T")
+_REPEAT_ADVICE = "repeat the request only if handling it twice does no harm"
 
 
-def encode_frame(data: bytes) -> bytes:
-    protocol.check_payload(data)
-    if len(data) > limits.REQUEST_BYTES:
-        text = f"a request or response has at most {limits.REQUEST_BYTES} bytes; publish larger data instead"
-        raise PayloadTooLargeError(text, "too_long")
-    return b"%d\n%b" % (len(data), data)
+class Target(NamedTuple):
+    """Where a request goes. `head` begins its JSON line, and `description` is for errors."""
+
+    head: bytes
+    description: str
+    is_any: bool
 
 
-def encode_error(text: str) -> bytes:
-    line = " ".join(text.split()).encode(errors="replace")
-    return b"error %b\n" % line[: limits.ERROR_TEXT_BYTES]
+@functools.lru_cache(limits.CACHED_LINES)
+def at_peer(peer: str, service: str) -> Target:
+    # Without a peer, the node would choose any device.
+    if not isinstance(peer, str):
+        raise TypeError(f"a peer must be a string, not {type(peer).__name__}")
+    return Target(_begin_head({"service": service, "peer": peer}), f"'{service}' at {peer}", False)
 
 
-async def read_frame(stream: Connection, deadline: Deadline) -> bytes:
-    line = await stream.read_line(deadline, limits.READ_BYTES)
-    if line.startswith(b"error "):
-        raise ServiceError(line.removeprefix(b"error ").decode(errors="replace"))
-    if not line.isdigit() or len(line) > len(str(limits.REQUEST_BYTES)) or int(line) > limits.REQUEST_BYTES:
-        raise ServiceError(f"the first line is not a length of at most {limits.REQUEST_BYTES} bytes")
-    return await stream.read_exactly(int(line), deadline)
+def at_any_device(service: str, tags: str | Iterable[str], room: str | None) -> Target:
+    return _at_any_device(service, tuple(protocol.tag_list(tags)), room)
 
 
-async def request(link: Link, peer: str, service: str, data: bytes, timeout: float | None) -> bytes:
-    frame = encode_frame(data)
-    deadline = Deadline(timeout, f"'{service}' at {peer}, which may still handle the request; raise 'timeout'")
-
-    async def open_stream() -> Connection:
-        stream = link.connect()
-        await stream.call({"upgrade": "open", "peer": peer, "service": service}, deadline)
-        return stream
-
-    stream = await _wait_for_node(link, open_stream, deadline)
-    return await _exchange(stream, frame, f"'{service}' at {peer}", deadline)
+@functools.lru_cache(limits.CACHED_LINES)
+def _at_any_device(service: str, tags: tuple[str, ...], room: str | None) -> Target:
+    head = _begin_head({"service": service, "tags": tags, "room": room, "progress": True})
+    return Target(head, f"'{service}'", True)
 
 
-async def request_any(
-    link: Link, service: str, data: bytes, tags: list[str], room: str | None, timeout: float | None
-) -> Response:
-    frame = encode_frame(data)
-    # The node reserves such names for its own protocols, such as that of jobs.
-    if service.startswith("/"):
-        raise InvalidArgumentError(f"'{service}' is not the name of a service; leave out the slash")
-    deadline = Deadline(timeout, f"'{service}' at a device that may still handle the request; raise 'timeout'")
-    upgrade: Json = {"upgrade": "any", "service": service, "tags": tags, "room": room}
-    upgrade["waitMs"] = None if timeout is None else int(max(0, min(timeout, limits.LONGEST_WAIT)) * 1000)
-    device, stream = await _wait_for_node(link, lambda: _claim(link, upgrade, deadline), deadline)
-    try:
-        response = await _exchange(stream, frame, f"'{service}' at {device['name']}", deadline)
-    except (ServiceError, OutcomeUnknownError, TimeoutError) as error:
-        if isinstance(error, ServiceError):
-            error.sender = device["peerId"]
-        await _report_failure(link)
-        raise
-    return Response(response, device["peerId"], device["name"])
+def _begin_head(fields: Json) -> bytes:
+    head = protocol.encode(fields).removesuffix(b"}\n")
+    if len(head) > limits.REQUEST_HEAD_BYTES:
+        raise InvalidArgumentError(f"the names and tags of a request have at most {limits.REQUEST_HEAD_BYTES} bytes")
+    return head
 
 
-async def _report_failure(link: Link) -> None:
-    """Tell the node that the device has failed, so that it prefers other devices for a while."""
-    if node := link.origin:
-        # The node listens only for an early failure.
-        with suppress(WarrenError):
-            node.write(b"!")
-            await node.flush(Deadline.for_answer(0))
+@functools.lru_cache(limits.CACHED_LINES)
+def _parse(line: bytes) -> Json:
+    """Callers share the result, and must not change it."""
+    event: Json = json.loads(line)
+    return event
 
 
-async def _claim(link: Link, upgrade: Json, deadline: Deadline) -> tuple[Json, Connection]:
-    """Wait until a device holds a worker for this client. Return the node's description of it, and the stream."""
-    connection = link.connect()
-    awaited = "a free device"
-    try:
-        answer = await connection.call(upgrade, deadline)
-        while "waiting" in answer:
-            awaited = answer["waiting"]
-            answer = await connection.read_answer(deadline)
-        # One byte asks the node for the call's socket.
-        connection.write(b"\n")
-        _, sock = await connection.read_socket(deadline)
-    except TimeoutError as error:
-        text = f"the request to '{upgrade['service']}' was not sent, because 'timeout' passed while waiting for"
-        raise ServiceUnavailableError(f"{text} {awaited}", "tunnel") from error
-    if sock is None:
-        text = "the request was not sent, because this process has too many open files"
-        raise ServiceUnavailableError(text, "tunnel")
-    stream = Connection(link.node.runtime, sock)
-    link.replace(stream)
-    return answer, stream
+class Requester:
+    """Gives each request a connection of its own, and keeps a few idle ones for later requests.
 
+    It takes no lock, so a signal handler or a finalizer can send a request in the middle of another one.
+    """
 
-async def _wait_for_node(link: Link, open_stream: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
-    """Repeat `open_stream` while the local node is restarting or has too many clients."""
-    backoff = Backoff(link.node.runtime)
-    while True:
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._idle: list[Connection] = []
+        self._open: set[Connection] = set()
+        self._is_closed = False
+
+    def close(self) -> None:
+        self._is_closed = True
+        for connection in list(self._open):
+            self._discard(connection)
+
+    async def send(self, target: Target, data: bytes, timeout: float | None) -> Response:
+        """Send a request at most once. Until it is sent, wait for a node that restarts or has too many clients."""
+        payload = protocol.request_payload(data)
+        deadline = Deadline(timeout, "the node's answer; the request may still be handled", limits.REQUEST_GRACE)
+        backoff = None
+        while True:
+            kept = self._take_idle()
+            outcome = kept or await self._connect(deadline)
+            if isinstance(outcome, Connection):
+                result = await self._exchange(outcome, target, payload, deadline)
+                if isinstance(result, Response):
+                    return result
+                outcome = result
+            self._check_open()
+            # A kept connection may have led to a node that has since been restarted.
+            if not kept:
+                backoff = backoff or Backoff(self._node.runtime)
+                if not await backoff.pause(deadline):
+                    raise outcome
+
+    def _take_idle(self) -> Connection | None:
+        while True:
+            try:
+                connection = self._idle.pop()
+            except IndexError:
+                return None
+            if not connection.is_inherited:
+                return connection
+            self._discard(connection)
+
+    async def _connect(self, deadline: Deadline) -> Connection | NodeUnavailableError:
+        self._check_open()
         try:
-            return await open_stream()
-        except NodeUnavailableError:
-            link.disconnect()
-            link.check_open()
-            if not await backoff.pause(deadline):
-                raise
+            connection = Connection.open(self._node.runtime, self._node.path)
+        except NodeUnavailableError as error:
+            return error
+        try:
+            self._open.add(connection)
+            # Another thread may have closed the client without seeing this connection.
+            self._check_open()
+            await connection.call({"upgrade": "request"}, deadline)
+        except BaseException as error:
+            self._discard(connection)
+            if isinstance(error, NodeUnavailableError):
+                return error
+            raise
+        return connection
+
+    async def _exchange(
+        self, connection: Connection, target: Target, payload: bytes, deadline: Deadline
+    ) -> Response | NodeUnavailableError:
+        """Return the response, or the reason why the node has certainly sent nothing.
+
+        That reason is not raised, because a signal handler can raise the same exception at any point.
+        """
+        is_reusable = False
+        may_be_sent = not target.is_any
+        try:
+            remaining = deadline.remaining()
+            limit = b"" if remaining is None else b',"timeoutMs":%d' % math.ceil(remaining * 1000)
+            connection.write(b'%b,"length":%d%b}\n%b' % (target.head, len(payload), limit, payload))
+            if not await connection.flush_unless_lost(deadline):
+                return ConnectionLostError()
+            answer = _parse(await connection.read_line(deadline))
+            while answer["event"] == "chosen":
+                may_be_sent = True
+                answer = _parse(await connection.read_line(deadline))
+            if answer["event"] == "ok":
+                data = await connection.read_exactly(answer["length"], deadline)
+                is_reusable = True
+                return Response(data, answer["peerId"], answer["name"])
+            is_reusable = answer["error"] not in ("bad_value", "ended")
+        except TimeoutError:
+            raise
+        except WarrenError as error:
+            # The node names a device before it sends anything there.
+            if not may_be_sent and connection.has_ended:
+                return ConnectionLostError()
+            raise OutcomeUnknownError(f"{target.description} has not answered ({error}); {_REPEAT_ADVICE}") from error
+        finally:
+            if is_reusable and len(self._idle) < limits.IDLE_REQUEST_CONNECTIONS:
+                self._idle.append(connection)
+            else:
+                self._discard(connection)
+        failure = _error_from(answer)
+        if isinstance(failure, NodeUnavailableError):
+            return failure
+        raise failure
+
+    def _discard(self, connection: Connection) -> None:
+        connection.close()
+        self._open.discard(connection)
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ClosedError("close() has been called; connect again")
 
 
-async def _exchange(stream: Connection, frame: bytes, target: str, deadline: Deadline) -> bytes:
-    """Send a request once, and return the response. `target` names the service and the device for an error."""
-    stream.write(frame)
-    try:
-        return await read_frame(stream, deadline)
-    except ConnectionLostError as error:
-        raise OutcomeUnknownError(
-            f"the stream to {target} closed before the response; "
-            "repeat the request only if handling it twice does no harm"
-        ) from error
+def _error_from(answer: Json) -> WarrenError:
+    code = answer["error"]
+    if code == "service":
+        error = ServiceError(answer["text"])
+        error.sender = answer["peerId"]
+        return error
+    if code == "outcome_unknown":
+        return OutcomeUnknownError(f"{answer['message']}; {_REPEAT_ADVICE}")
+    if code == "timeout":
+        return TimeoutError(f"{answer['message']}; raise 'timeout'")
+    return protocol.error_from(answer)

@@ -55,8 +55,12 @@ class Resource:
 
     async def finish(self, give_up_at: float | None) -> None:
         """Wait for the running callbacks of a stopped resource. `give_up_at` is from `closing_limit`."""
-        if not _is_worker.get() and self._process_id == os.getpid():
+        if self.may_wait():
             await self._join(give_up_at)
+
+    def may_wait(self) -> bool:
+        """Whether the caller can wait for the workers: it is no callback, and they run in its process."""
+        return not _is_worker.get() and self._process_id == os.getpid()
 
     async def wait(self) -> None:
         """Wait until the workers have ended, and raise the error that ended them, if any."""
@@ -115,7 +119,10 @@ class Resource:
             if not isinstance(error, Exception):
                 raise
         finally:
-            self.stop()
+            self._on_worker_end()
+
+    def _on_worker_end(self) -> None:
+        self.stop()
 
     async def _join(self, give_up_at: float | None) -> None:
         for join in self._workers:

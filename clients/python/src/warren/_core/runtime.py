@@ -1,6 +1,7 @@
 """The two ways to wait: by blocking a thread, and in an asyncio event loop."""
 
 import asyncio
+import functools
 import os
 import select
 import sys
@@ -12,12 +13,16 @@ from typing import Any, Protocol, TypeVar, cast
 
 from . import limits
 from .interruptions import is_interrupting
+from .latches import Latch, TaskLatch, ThreadLatch
 
 T = TypeVar("T")
 
 # Waits until a spawned coroutine has finished. In a signal handler or finalizer, it gives up at the time that it is
 # given, by `time.monotonic`.
 Join = Callable[[float | None], Awaitable[None]]
+
+# Waits until a file is readable. It returns false if the timeout passes first.
+ReadWait = Callable[[float | None], Awaitable[bool]]
 
 # Returns a context in which a mutex is held.
 Lock = Callable[[], AbstractAsyncContextManager[Any]]
@@ -46,8 +51,14 @@ class Runtime(Protocol):
     async def wait_ready(self, file: Pollable, for_writing: bool, timeout: float | None) -> bool:
         """Wait until the file is readable or writable. Return false if the timeout passes first."""
 
+    def new_read_wait(self, file: Pollable) -> ReadWait:
+        """Prepare the waits for a file that is read often, by one caller at a time."""
+
     async def sleep(self, seconds: float) -> None:
         """Pause the caller."""
+
+    def new_latch(self) -> Latch:
+        """Create a latch that is not set."""
 
     def new_lock(self) -> Lock:
         """Create a lock for the client's own threads or tasks."""
@@ -87,30 +98,20 @@ class _Thread:
     """A thread that a signal handler can join while the code that it has interrupted does the same."""
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
-        self._has_finished = False
-        # A held lock for each caller of `join`. `Thread.join` has one for all, on which such a handler can deadlock.
-        self._waiters: list[threading.Lock] = []
+        self._has_finished = ThreadLatch()
         threading.Thread(target=self._run, args=(work,), name="warren", daemon=True).start()
 
     async def join(self, give_up_at: float | None) -> None:
-        waiter = threading.Lock()
-        waiter.acquire()
-        self._waiters.append(waiter)
-        # Daemon threads no longer run while the interpreter shuts down.
-        if self._has_finished or sys.is_finalizing():
-            return
         if give_up_at is not None:
-            if waiter.acquire(timeout=max(0.0, give_up_at - time.monotonic())) or is_interrupting():
+            if await self._has_finished.wait(give_up_at - time.monotonic()) or is_interrupting():
                 return
-        waiter.acquire()
+        await self._has_finished.wait(None)
 
     def _run(self, work: Coroutine[Any, Any, None]) -> None:
         try:
             run_blocking(work)
         finally:
-            self._has_finished = True
-            while self._waiters:
-                self._waiters.pop().release()
+            self._has_finished.set()
 
 
 class BlockingRuntime:
@@ -121,8 +122,20 @@ class BlockingRuntime:
         poller.register(file, select.POLLOUT if for_writing else select.POLLIN)
         return bool(poller.poll(None if timeout is None else timeout * 1000))
 
+    def new_read_wait(self, file: Pollable) -> ReadWait:
+        poller = select.poll()
+        poller.register(file, select.POLLIN)
+
+        async def wait(timeout: float | None) -> bool:
+            return bool(poller.poll(None if timeout is None else timeout * 1000))
+
+        return wait
+
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    def new_latch(self) -> Latch:
+        return ThreadLatch()
 
     def new_lock(self) -> Lock:
         lock = threading.Lock()
@@ -187,8 +200,14 @@ class AsyncioRuntime:
             if timer:
                 timer.cancel()
 
+    def new_read_wait(self, file: Pollable) -> ReadWait:
+        return functools.partial(self.wait_ready, file, False)
+
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    def new_latch(self) -> Latch:
+        return TaskLatch()
 
     def new_lock(self) -> Lock:
         lock = asyncio.Lock()

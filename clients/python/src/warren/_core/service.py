@@ -1,21 +1,23 @@
-"""Offers a service to peers, and offers it again after a reconnection."""
+"""The workers of a service, which answer the requests on their lanes, and finish them before the service closes."""
 
+import os
+import time
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import closing
 
-from ..errors import InvalidArgumentError, RefusedError, ServiceError, TimeoutError, WarrenError
+from ..errors import InvalidArgumentError, ServiceError, WarrenError
 from ..models import Request
-from . import limits, requests
+from . import limits, protocol
 from .commands import Commands
 from .connection import Connection
-from .node import TRANSIENT_ERRORS, Link, Node, log
-from .protocol import Json
-from .resource import Resource
-from .timing import Backoff, Deadline
+from .interruptions import is_interrupting
+from .node import Link, Node, log
+from .offer import Offer
+from .resource import Resource, closing_limit
+from .timing import Deadline
 
 
 class Service(Resource):
-    """Runs `jobs` workers, each of which takes a call from the node only when it is free."""
+    """Runs `jobs` workers. The node gives a worker a request only while it is free."""
 
     def __init__(
         self,
@@ -26,94 +28,109 @@ class Service(Resource):
         allow: str | Iterable[str],
         jobs: int,
     ) -> None:
-        self._link = Link(node)
-        super().__init__(self._link)
-        self._runtime = node.runtime
-        self._commands = commands
+        link = Link(node)
+        super().__init__(link)
+        self._offer = Offer(link, commands, name, allow)
         self._name = name
         self._handler = handler
-        self._allow = [allow] if isinstance(allow, str) else list(allow)
         self._jobs = jobs
-        self._accept_lock = node.runtime.new_lock()
-        # The node's description of each caller. Names are resolved only once, so that a device which takes a name
-        # later gets no permission.
-        self._callers: list[Json] = []
-        if not self._allow:
-            raise InvalidArgumentError("'allow' is empty; give peer IDs, names, or 'room NAME' for a room's members")
+        self._lanes: set[Connection] = set()
+        # The lanes whose request is being read, handled or answered.
+        self._busy_lanes: set[Connection] = set()
+        # One entry for each worker that has not ended. Unlike `+=`, adding and removing an entry are atomic.
+        self._running: list[None] = []
+        self._has_ended = node.runtime.new_latch()
+        self._has_dropped_requests = False
         if jobs < 1:
             raise InvalidArgumentError("'jobs' must be at least 1")
 
     async def start(self) -> None:
-        self._callers = [await self._look_up(word) for word in self._allow]
-        await self._offer()
+        await self._offer.start()
         for _ in range(self._jobs):
-            self.spawn(self._answer_next)
-
-    async def _look_up(self, word: str) -> Json:
-        if word.startswith("room "):
-            return {"peerId": word}
-        try:
-            # Without `rights`, this command grants nothing, and only describes the peer.
-            peers: list[Json] = (await self._commands.query({"cmd": "allow", "peer": word}, wait=0))["peers"]
-        except RefusedError:
-            if len(word) < limits.PEER_ID_CHARS:
+            self._running.append(None)
+            try:
+                self.spawn(self._serve_lane)
+            except RuntimeError:
+                # The process can start no further thread.
+                self._running.pop()
                 raise
-            peers = []
-        return peers[0] if peers else {"peerId": word}
 
-    async def _offer(self) -> None:
-        grantees = []
-        for caller in self._callers:
-            # A restarted node does not remember that it had revoked the permission of a renamed or removed leaf.
-            if "leaf" not in caller or (await self._look_up(caller["peerId"])).get("leaf") == caller["leaf"]:
-                grantees.append(caller["peerId"])
-        # A naming ties a permission to the caller's name in a private room, so that it ends with that name.
-        namings = [naming for caller in self._callers for naming in caller.get("namings", [])]
-        await self._link.connect().call(
-            {"upgrade": "serve", "service": self._name, "from": grantees, "namings": namings}
-        )
+    def stop(self) -> None:
+        """Accept no further requests. The workers end when they have answered those that they have."""
+        self._offer.withdraw()
+        if not self._running:
+            self._end()
 
-    async def _accept(self) -> tuple[str, Connection]:
-        """Return the peer ID and the stream of the next caller."""
-        backoff = Backoff(self._runtime)
-        while True:
-            was_connected = self._link.connection is not None
-            try:
-                if not was_connected:
-                    await self._offer()
-                connection = self._link.connect()
-                # One byte asks the node for one call.
-                connection.write(b"\n")
-                peer_id, sock = await connection.read_socket(Deadline(None, "a request"))
-                if sock:
-                    return peer_id.decode(), Connection(self._runtime, sock)
-                log.warning("'%s' has dropped a request, because this process has too many open files", self._name)
-            except (*TRANSIENT_ERRORS, TimeoutError) as error:
-                self._link.disconnect()
-                self._link.check_open()
-                if was_connected:
-                    log.warning("reconnecting: %s", error)
-                await backoff.pause()
+    async def drain(self, timeout: float | None) -> bool:
+        """Stop, and return whether all requests have been answered. After `timeout`, drop the remaining ones."""
+        self.stop()
+        if timeout is None or timeout >= limits.FOREVER:
+            await self.finish(closing_limit())
+        elif self.may_wait() and not await self._has_ended.wait(timeout):
+            self._end()
+        return self._has_ended.is_set and not self._has_dropped_requests
 
-    async def _answer_next(self) -> None:
-        async with self._accept_lock():
-            sender, stream = await self._accept()
-        with closing(stream):
-            try:
-                data = await requests.read_frame(stream, Deadline(limits.CALLER_TIMEOUT, "the request"))
-                stream.write(await self._respond(Request(data, sender)))
-                await stream.flush(Deadline(limits.CALLER_TIMEOUT, "the caller to read the response"))
-            except WarrenError as error:
+    async def finish(self, give_up_at: float | None) -> None:
+        if not self.may_wait():
+            return
+        if give_up_at is not None and (await self._has_ended.wait(give_up_at - time.monotonic()) or is_interrupting()):
+            return
+        while not await self._has_ended.wait(limits.IDLE_DRAIN_WAIT):
+            if not self._busy_lanes:
+                self._end()
+
+    async def _join(self, give_up_at: float | None) -> None:
+        # A handler whose request was dropped may never return, so this does not wait for the workers themselves.
+        await self._has_ended.wait(None)
+
+    def _on_worker_end(self) -> None:
+        self._running.pop()
+        self.stop()
+
+    def _end(self) -> None:
+        """Close all connections. The callers of unanswered requests learn that the outcome is unknown."""
+        if self._busy_lanes:
+            self._has_dropped_requests = True
+        super().stop()
+        for lane in list(self._lanes):
+            lane.close()
+        if self._process_id == os.getpid():
+            self._has_ended.set()
+
+    async def _serve_lane(self) -> None:
+        lane = await self._offer.next_lane()
+        self._lanes.add(lane)
+        never = Deadline(None, "a request")
+        try:
+            while not self._has_ended.is_set:
+                sender, _, length = (await lane.read_line(never)).decode().partition(" ")
+                self._busy_lanes.add(lane)
+                data = await lane.read_exactly(int(length), Deadline(limits.CALLER_TIMEOUT, "the request"))
+                lane.write(await self._respond(Request(data, sender)))
+                await lane.flush(Deadline(limits.CALLER_TIMEOUT, "the caller to read the response"))
+                self._busy_lanes.discard(lane)
+        except WarrenError as error:
+            if lane in self._busy_lanes:
                 log.info("'%s' has dropped a request of %s: %s", self._name, sender, error)
+        finally:
+            self._busy_lanes.discard(lane)
+            self._lanes.discard(lane)
+            lane.close()
 
     async def _respond(self, request: Request) -> bytes:
         try:
-            return requests.encode_frame(await self._handler(request))
+            data = protocol.request_payload(await self._handler(request))
+            return b"%d\n%b" % (len(data), data)
         except ServiceError as error:
-            return requests.encode_error(str(error))
+            return _encode_error(str(error))
         except BaseException as error:
             # The text of an unexpected exception may contain secrets, so only its type leaves this machine.
             log.exception("the handler of '%s' has failed", self._name)
             if not self.survives(error):
                 raise
-            return requests.encode_error(f"the handler has failed with {type(error).__name__}; see the service's log")
+            return _encode_error(f"the handler has failed with {type(error).__name__}; see the service's log")
+
+
+def _encode_error(text: str) -> bytes:
+    line = " ".join(text.split()).encode(errors="replace")
+    return b"error %b\n" % line[: limits.ERROR_TEXT_BYTES]

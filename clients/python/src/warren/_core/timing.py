@@ -8,10 +8,14 @@ from .runtime import Runtime
 
 
 class Deadline:
-    """The time by which an operation must finish. `awaited` says what it waits for, as in "a message"."""
+    """The time by which an operation must finish. `awaited` says what it waits for, as in "a message".
 
-    def __init__(self, timeout: float | None, awaited: str) -> None:
+    If the node enforces the same timeout, waits on a socket last `grace` seconds longer, so that its answer arrives.
+    """
+
+    def __init__(self, timeout: float | None, awaited: str, grace: float = 0.0) -> None:
         self._timeout = timeout
+        self._grace = grace
         self._awaited = awaited
         self._end = None if timeout is None or timeout >= limits.FOREVER else time.monotonic() + timeout
         self._had_last_attempt = False
@@ -29,12 +33,20 @@ class Deadline:
         One attempt is allowed after the deadline, so that a timeout of 0 polls. Further ones raise, so that a
         steady stream of irrelevant events cannot extend the operation.
         """
-        remaining = self.remaining()
-        if remaining == 0:
-            if self._had_last_attempt:
-                raise self.error()
-            self._had_last_attempt = True
-        return None if remaining is None else min(remaining, limits.LONGEST_WAIT)
+        if self._end is None:
+            return None
+        remaining = self._end + self._grace - time.monotonic()
+        if remaining > 0:
+            return min(remaining, limits.LONGEST_WAIT)
+        if self._had_last_attempt:
+            raise self.error()
+        self._had_last_attempt = True
+        return 0.0
+
+    def check(self) -> None:
+        """Raise if the deadline and its grace have passed."""
+        if self._end is not None and time.monotonic() >= self._end + self._grace:
+            raise self.error()
 
     def error(self) -> TimeoutError:
         return TimeoutError(f"waited {self._timeout:g} s for {self._awaited}")
