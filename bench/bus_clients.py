@@ -1,7 +1,7 @@
 """The clients of `bus`, which speak the protocols of warren, NATS and zenoh on plain sockets.
 
-They use no client library, so that all systems have a client of the same cost: one write for each message, and one
-regular expression that finds the payloads in what it reads.
+They use no client library, so they cost as little as Python allows: one write for each message, and one regular
+expression that finds the payloads in what they read.
 """
 
 import itertools
@@ -12,7 +12,7 @@ import socket
 import struct
 from collections.abc import Callable
 
-from bus_servers import CLIENT_PORT, ROOM, Site
+from bus_servers import CLIENT_PORT, Site
 from pylab.checks import Failed, expect
 from pylab.nodes import Json
 from pylab.spaces import Socket
@@ -98,12 +98,6 @@ class Client:
         # Enough for the start of a payload, but too little for a whole one, which would be found twice.
         self.rest = data[1 - WIDTH :]
         return [(kind, int(number)) for kind, number in PAYLOAD.findall(data)]
-
-
-def warren(site: Site, writes: bytes) -> Client:
-    """It needs no subscription, since it gets all values of the room but its own."""
-    head = b'{"cmd":"send","room":"%b","subject":"%b","text":"' % (ROOM.encode(), writes)
-    return Client(site.enter_context(Control(site).socket), lambda data: head + data + b'"}\n')
 
 
 def nats(site: Site, writes: bytes, reads: bytes) -> Client:

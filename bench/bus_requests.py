@@ -4,22 +4,21 @@ import contextlib
 import itertools
 import multiprocessing
 import select
-import selectors
-import socket
 import statistics
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
 import bus_clients
 import bus_servers
-from bus_clients import LOST_SECONDS, READ_BYTES, REPLY, REQUEST, WIDTH, Client, Control, payload
-from bus_servers import Site, cpu_microseconds
+import warren
+from bus_clients import LOST_SECONDS, REPLY, REQUEST, Client, payload
+from bus_servers import ROOM, Site, cpu_microseconds
 from pylab.checks import Failed, expect, until
-from pylab.nodes import Json
-from pylab.spaces import Process, Socket
+from pylab.spaces import Process
 
 FLIGHT = 32
 WARM_UP_SECONDS = 0.1
@@ -34,7 +33,6 @@ class Load:
     """The outcome of requests for some time. Round trips are in seconds."""
 
     round_trips: list[float] = field(default_factory=list)
-    refused: int = 0
     seconds: float = 0
 
 
@@ -53,8 +51,6 @@ class Figures(NamedTuple):
     p99: float
     cpu: float
     rate: float
-    refused: int
-    tried: int
 
 
 def measure(way: Way, seconds: float) -> Figures:
@@ -64,15 +60,12 @@ def measure(way: Way, seconds: float) -> Figures:
     cpu = cpu_microseconds(way.servers) - before
     many = way.load(FLIGHT, seconds)
     way.check_end()
-    expect(single.round_trips and many.round_trips, "all requests are refused")
-    times, refused = sorted(single.round_trips), single.refused + many.refused
+    times = sorted(single.round_trips)
     return Figures(
         round_trip=statistics.median(times) * 1e6,
         p99=times[len(times) * 99 // 100] * 1e6,
         cpu=cpu / len(times),
         rate=len(many.round_trips) / many.seconds,
-        refused=refused,
-        tried=len(times) + len(many.round_trips) + refused,
     )
 
 
@@ -161,11 +154,6 @@ def by_subjects(servers: list[Process], far: Site, asks: Client, replies: Client
     return Way(servers, asker.load, asker.check_end)
 
 
-def warren_subjects(near: Site, far: Site) -> Way:
-    nodes = bus_servers.warrens(near, far)
-    return by_subjects(nodes, far, bus_clients.warren(near, b"q"), bus_clients.warren(far, b"r"))
-
-
 def nats(near: Site, far: Site) -> Way:
     servers = bus_servers.nats(near, far)
     return by_subjects(servers, far, bus_clients.nats(near, b"q", b"r"), bus_clients.nats(far, b"r", b"q"))
@@ -176,94 +164,44 @@ def zenoh(near: Site, far: Site) -> Way:
     return by_subjects(routers, far, bus_clients.zenoh(near, b"q", b"r"), bus_clients.zenoh(far, b"r", b"q"))
 
 
-def call_request(number: int) -> bytes:
-    """A request as `warren ask` sends it. The service returns it unchanged."""
-    return b"%d\n%b" % (WIDTH, payload(REQUEST, number))
+def connect(site: Site) -> warren.Client:
+    return warren.connect(site.folder / "warren/control")
 
 
-def reply_to_calls(service: Socket) -> None:
-    """Each byte that is written to `service` accepts a caller, whose socket the node then passes."""
-    length = len(call_request(0))
-    ready = selectors.DefaultSelector()
-    ready.register(service, selectors.EVENT_READ)
-    service.sendall(b"\n" * FLIGHT)
-    while True:
-        for key, _ in ready.select():
-            if key.fileobj is service:
-                descriptors = socket.recv_fds(service, READ_BYTES, 1)[1]
-                expect(descriptors, "the node has ended the service")
-                ready.register(descriptors[0], selectors.EVENT_READ)
-                service.sendall(b"\n")
-            else:
-                ready.unregister(key.fd)
-                with Socket(fileno=key.fd) as caller, contextlib.suppress(ConnectionError):
-                    caller.setblocking(True)
-                    caller.sendall(caller.recv(length, socket.MSG_WAITALL))
+def serve_echo(site: Site) -> None:
+    """Returns once a child process serves `echo` with the Python client."""
+    is_served = multiprocessing.get_context("fork").Event()
+
+    def serve() -> None:
+        service = connect(site).serve("echo", lambda request: request.data, allow=f"room {ROOM}")
+        is_served.set()
+        service.wait()
+
+    fork(site, serve)
+    until("the service is offered", is_served.is_set)
 
 
-class Call:
-    """One request on a new stream, over a new connection to the control socket."""
+def load_of_threads(client: warren.Client, peer: str, flight: int, seconds: float) -> Load:
+    load = Load()
+    numbers = itertools.count()
+    began = time.monotonic()
 
-    def __init__(self, site: Site, opening: Json, number: int) -> None:
-        self.began, self.number = time.monotonic(), number
-        self.request, self.response = call_request(number), b""
-        self.is_open = self.is_refused = False
-        self.control = Control(site)
-        self.control.tell(opening)
+    def keep_asking() -> None:
+        while time.monotonic() - began < seconds:
+            request = payload(REQUEST, next(numbers))
+            sent_at = time.monotonic()
+            response = client.request(peer, "echo", request, timeout=LOST_SECONDS)
+            load.round_trips.append(time.monotonic() - sent_at)
+            expect(response == request, "a request gets another's response")
 
-    def advance(self) -> bool:
-        """Reads once, and returns whether the call is over. Only a stream that never opened counts as refused."""
-        if self.is_open:
-            data = self.control.socket.recv(READ_BYTES)
-            expect(data, f"the response to call {self.number} is lost")
-            self.response += data
-            expect(self.request.startswith(self.response), f"call {self.number} gets a wrong response")
-            return self.response == self.request
-        try:
-            kinds = [event["event"] for event in self.control.events()]
-        except ConnectionError:
-            kinds = ["error"]
-        self.is_open, self.is_refused = "ok" in kinds, "error" in kinds
-        if self.is_open:
-            self.control.socket.sendall(self.request)
-        return self.is_refused
-
-
-def load_of_calls(site: Site, opening: Json, flight: int, seconds: float) -> Load:
-    load, began, numbers = Load(), time.monotonic(), itertools.count()
-    with selectors.DefaultSelector() as ready:
-
-        def begin() -> None:
-            call = Call(site, opening, next(numbers))
-            ready.register(call.control.socket, selectors.EVENT_READ, call)
-
-        for _ in range(flight):
-            begin()
-        while ready.get_map():
-            found = ready.select(LOST_SECONDS)
-            expect(found, "calls are neither answered nor refused")
-            for key, _ in found:
-                call: Call = key.data
-                if not call.advance():
-                    continue
-                now = time.monotonic()
-                ready.unregister(key.fileobj)
-                call.control.close()
-                if call.is_refused:
-                    load.refused += 1
-                else:
-                    load.round_trips.append(now - call.began)
-                load.seconds = now - began
-                if load.seconds < seconds:
-                    begin()
+    with ThreadPoolExecutor(flight) as pool:
+        for thread in [pool.submit(keep_asking) for _ in range(flight)]:
+            thread.result()
+    load.seconds = time.monotonic() - began
     return load
 
 
-def warren_calls(near: Site, far: Site) -> Way:
+def warren_client(near: Site, far: Site) -> Way:
     nodes = bus_servers.warrens(near, far)
-    caller, called = (site.run(site.warren, "id", "--short").strip() for site in (near, far))
-    service = Control(far)
-    far.callback(service.close)
-    service.demand({"upgrade": "serve", "service": "echo", "from": [caller]})
-    fork(far, partial(reply_to_calls, service.socket))
-    return Way(nodes, partial(load_of_calls, near, {"upgrade": "open", "peer": called, "service": "echo"}))
+    serve_echo(far)
+    return Way(nodes, partial(load_of_threads, near.enter_context(connect(near)), far.name))

@@ -1,4 +1,4 @@
-"""The servers that `bus` measures: one at each of two sites, joined with encryption."""
+"""The servers that `bus` measures: one at each site, joined with encryption."""
 
 import importlib.metadata
 import importlib.util
@@ -26,20 +26,24 @@ ZENOH_PACKAGE = "eclipse-zenoh==1.10.2"
 ZENOH_ROUTER = "import signal, sys, zenoh; router = zenoh.open(zenoh.Config.from_json5(sys.argv[1])); signal.pause()"
 
 
-def warrens(near: Site, far: Site) -> list[Process]:
-    """Two nodes that have met in the private room. They print no events, which would count as their work."""
-    sites = (near, far)
+def warrens(*sites: Site) -> list[Process]:
+    """Nodes that have met in the last one's private room. They print no events, which would count as their work."""
     options = ["--no-stdin", "--no-stdout", "--no-mdns", "--no-portmap"]
-    nodes = [site.spawn("node", site.warren, "run", *options, "--listen", site.at("quic")) for site in sites]
+    nodes = [
+        site.spawn("node", site.warren, "run", *options, "--nick", site.name, "--listen", site.at("quic"))
+        for site in sites
+    ]
     until("the nodes start", lambda: all(site.attempt(site.warren, "ctl", "status") for site in sites))
-    invitation = far.run(far.warren, "invite", "--private", ROOM).strip()
-    near.run(near.warren, "ctl", "join", invitation)
+    *guests, owner = sites
+    for guest in guests:
+        guest.run(guest.warren, "ctl", "join", owner.run(owner.warren, "invite", "--private", ROOM).strip())
 
-    def knows_other(site: Site) -> bool:
+    def knows_others(site: Site) -> bool:
         rooms = json.loads(site.run(site.warren, "ctl", "--json", "rooms"))["rooms"]
-        return any("nick" in member for room in rooms if room["room"] == ROOM for member in room["members"])
+        members = [member for room in rooms if room["room"] == ROOM for member in room["members"]]
+        return sum("nick" in member for member in members) == len(guests)
 
-    until("the nodes meet", lambda: all(map(knows_other, sites)))
+    until("the nodes meet", lambda: all(map(knows_others, sites)))
     return nodes
 
 
@@ -51,8 +55,9 @@ def certificate(site: Site) -> tuple[Path, Path]:
     return cert, key
 
 
-def nats(near: Site, far: Site) -> list[Process]:
-    """A hub at the far site, and its leaf node."""
+def nats(*sites: Site) -> list[Process]:
+    """A hub at the last site, and its leaf nodes at the others."""
+    *others, far = sites
     cert, key = certificate(far)
 
     def start(site: Site, link: str) -> Process:
@@ -60,8 +65,8 @@ def nats(near: Site, far: Site) -> list[Process]:
         return Service(site, "nats", CLIENT_PORT, "nats-server", "-c", "conf").program
 
     hub = start(far, f'port: {LINK_PORT}, tls {{ cert_file: "{cert}", key_file: "{key}" }}')
-    leaf = start(near, f'remotes: [{{ url: "tls://{far.space.address}:{LINK_PORT}", tls {{ ca_file: "{cert}" }} }}]')
-    return [leaf, hub]
+    remote = f'remotes: [{{ url: "tls://{far.space.address}:{LINK_PORT}", tls {{ ca_file: "{cert}" }} }}]'
+    return [*(start(site, remote) for site in others), hub]
 
 
 def zenoh_folder() -> Path | None:

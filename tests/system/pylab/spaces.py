@@ -80,8 +80,16 @@ class Network:
 
     def traffic(self) -> tuple[int, int]:
         """The bytes that `eth0` has received and sent, with all headers."""
-        counters = self.call(Path("/proc/thread-self/net/dev").read_text).split("eth0:")[1].split()
+        counters = self.counters()
         return int(counters[0]), int(counters[8])
+
+    def packets(self) -> int:
+        """The packets that `eth0` has received and sent, together."""
+        counters = self.counters()
+        return int(counters[1]) + int(counters[9])
+
+    def counters(self) -> list[str]:
+        return self.call(Path("/proc/thread-self/net/dev").read_text).split("eth0:")[1].split()
 
 
 class Space(Network):
