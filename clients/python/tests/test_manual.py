@@ -45,6 +45,14 @@ class PythonExamples(unittest.TestCase):
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(self.ada.home)
 
+    def test_the_worker_of_the_clusters_guide_answers_and_exits_at_sigterm(self):
+        [(_, code)] = blocks((ROOT / "docs/guides/cluster.md").read_text(), "python")
+        worker = self.pi.spawn("-c", code.replace("room plant", "room den"), program=sys.executable)
+        self.assertEqual(worker.stdout.readline(), b"serving\n")
+        self.assertEqual(self.ada.connect().request_any("upper", b"a").data, b"A")
+        worker.terminate()
+        self.assertEqual(worker.wait(PATIENCE), 0)
+
     def test_they_print_what_they_say(self):
         for _, code in blocks(PAGE + README, "python"):
             with self.subTest(code):
