@@ -27,7 +27,8 @@ def stand_in(test, answer):
         # The client may close before it has read all.
         with suppress(ConnectionError), connection, connection.makefile("rb") as lines:
             for command in map(json.loads, lines):
-                connection.sendall(json.dumps({**answer(command), "cmd": command["cmd"]}).encode() + b"\n")
+                event = {**answer(command), "cmd": command.get("cmd", "upgrade")}
+                connection.sendall(json.dumps(event).encode() + b"\n")
 
     def accept():
         # The listener is closed after the test.
