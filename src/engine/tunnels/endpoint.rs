@@ -319,11 +319,10 @@ impl TunnelEnd {
                     return Err(Reason::Lost);
                 }
             }
-            (None, false) => {
-                if self.poll_connected(now, cx)?.is_ready() {
-                    channel.accept(log);
-                }
-            }
+            (None, false) => match self.poll_connected(now, cx)? {
+                Poll::Ready(()) => channel.accept(log),
+                Poll::Pending => {}
+            },
             _ => {}
         }
         Ok(channel.is_accepted)

@@ -310,7 +310,7 @@ impl RoomServices {
             && let Some(name) = guest
             && let Ok(room) = self.rooms.membership().resolve_room(room.clone())
         {
-            leaves.hub.check_member_name(name, &room, &mut self.rooms)?;
+            leaves.hub.check_member_name(name, &room, &self.rooms)?;
         }
         let (invitation, room_existed) = self.invite(room, role, guest, terms, client.number, node)?;
         let is_private = invitation.secret.is_some();
