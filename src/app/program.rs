@@ -92,7 +92,10 @@ pub(crate) enum Fault {
     #[error("{0}")]
     Identity(#[from] IdentityError),
     /// The key file at this path is locked.
-    #[error("another warren uses the identity file '{0}'; give this one its own with --identity")]
+    #[error(
+        "another warren uses the identity file '{0}'; give this one its own with --identity, or wait if that is \
+         a command such as 'warren ask'"
+    )]
     InUse(String),
     #[error("{0}")]
     Start(#[from] StartFault),

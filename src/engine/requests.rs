@@ -49,6 +49,10 @@ const UNMARKED_BYTES: usize = 1_000_000;
 /// The pauses of a caller that waits for a worker to appear. Most workers return within a second.
 pub(crate) const PAUSES: Backoff = Backoff { first: Duration::from_millis(20), most: Duration::from_secs(1) };
 
+/// A device that has just restarted refuses a name until its worker has reconnected, which takes up to this long. So
+/// a refusal counts only if it is repeated after this time.
+const WORKER_RETURN: Duration = Duration::from_millis(750);
+
 pub(crate) const BUSY: &str = "busy";
 pub(crate) const GONE: &str = "gone";
 
@@ -149,8 +153,8 @@ impl Request<'_> {
         !self.time_left().is_zero()
     }
 
-    /// Sends the request to a service of a peer, and returns the response. While the peer says that the service's
-    /// process is away or its queue is full, this waits.
+    /// Sends the request to a service of a peer, and returns the response. While the peer is offline, or says that
+    /// the service's process is away or its queue is full, this waits.
     pub(crate) async fn send_to(
         &self,
         peer: PeerId,
@@ -159,19 +163,34 @@ impl Request<'_> {
         handle: &Handle,
     ) -> Result<Vec<u8>, RequestError> {
         let mut pause = PAUSES.first;
+        let mut was_denied = false;
         loop {
             let kept = kept_streams.take(service, &mut |stream| stream.peer == peer);
             let was_kept = kept.is_some();
-            let stream = match kept {
+            let mut stream = match kept {
                 Some(stream) => stream,
                 None => RequestStream::open(peer, service, handle).await?,
             };
+            if stream.has_gone_offline(handle).await {
+                // The kept stream remembers that the peer was online.
+                kept_streams.add(stream);
+                if self.pause(&mut pause).await {
+                    continue;
+                }
+                return Err(stream::not_handled(Reason::TimedOut));
+            }
             match stream.exchange(self, Mode::Keep, kept_streams, handle).await {
                 Err(RequestError::NotHandled { .. }) if was_kept && !self.time_left().is_zero() => {}
                 Err(RequestError::NotHandled {
                     reason: Reason::Refused | Reason::Busy | Reason::Lost,
                     ..
                 }) if self.pause(&mut pause).await => {}
+                Err(RequestError::NotHandled { reason: Reason::Denied, .. })
+                    if !was_denied && self.time_left() > 2 * WORKER_RETURN =>
+                {
+                    was_denied = true;
+                    Delay::new(WORKER_RETURN).await;
+                }
                 result => return result,
             }
         }

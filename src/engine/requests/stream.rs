@@ -47,6 +47,10 @@ pub(crate) struct RequestStream {
     was_kept: bool,
     /// When a waiting caller checks its peer. Moving it from request to request is cheaper than a new timer.
     next_check: Delay,
+    /// When the stream has last carried a response.
+    answered_at: Option<Instant>,
+    /// Whether a room has reported the peer as online. That never happens for a peer that is only a contact.
+    was_online: bool,
 }
 
 /// The idle streams of a node, the least recently used first.
@@ -56,7 +60,6 @@ pub(crate) struct KeptStreams(Mutex<Vec<RequestStream>>);
 impl RequestStream {
     /// Wraps the socket of an open channel.
     pub(crate) fn new(peer: PeerId, service: Service, framed: Framed, failure: Arc<Failure>) -> Self {
-        let next_check = Delay::never();
         RequestStream {
             peer,
             service,
@@ -65,8 +68,20 @@ impl RequestStream {
             opening: None,
             tags: None,
             was_kept: false,
-            next_check,
+            next_check: Delay::never(),
+            answered_at: None,
+            was_online: false,
         }
+    }
+
+    /// Whether the peer was reported offline since the stream was opened. A recent response settles that.
+    pub(crate) async fn has_gone_offline(&mut self, handle: &Handle) -> bool {
+        if self.answered_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+            return false;
+        }
+        let is_online = handle.is_online(self.peer).await;
+        self.was_online |= is_online;
+        self.was_online && !is_online
     }
 
     /// Begins to open a channel. A request can follow at once, and travels together with the opening.
@@ -92,7 +107,7 @@ impl RequestStream {
         kept_streams: &KeptStreams,
         handle: &Handle,
     ) -> Result<Vec<u8>, RequestError> {
-        let Self { peer, framed, failure, was_kept, next_check, .. } = &mut self;
+        let Self { peer, framed, failure, was_kept, next_check, was_online, .. } = &mut self;
         failure.set_stage(Stage::Pending);
         let mut is_written = false;
         let transfer = async {
@@ -101,11 +116,13 @@ impl RequestStream {
             is_written = framed.write(&[head.as_bytes(), request.payload].concat()).await.is_some();
             read_response(framed).await.ok_or(RequestError::Lost)
         };
-        let interruption =
-            async { Err(interruption(*peer, failure, *was_kept, next_check, request, handle).await) };
+        let interruption = async {
+            Err(interruption(*peer, failure, *was_kept, *was_online, next_check, request, handle).await)
+        };
         match or(transfer, interruption).await {
             Ok((response, is_kept)) => {
                 if is_kept {
+                    self.answered_at = Some(Instant::now());
                     kept_streams.add(self);
                 }
                 response
@@ -157,11 +174,11 @@ async fn interruption(
     peer: PeerId,
     failure: &Failure,
     was_kept: bool,
+    mut was_online: bool,
     next_check: &mut Delay,
     request: &Request<'_>,
     handle: &Handle,
 ) -> RequestError {
-    let mut was_online = false;
     let mut pause = FIRST_CHECK;
     loop {
         next_check.set(Some(request.deadline.min(Instant::now() + pause)));
@@ -178,7 +195,7 @@ async fn interruption(
     }
 }
 
-fn not_handled(reason: Reason) -> RequestError {
+pub(super) fn not_handled(reason: Reason) -> RequestError {
     let why = match reason {
         Reason::Busy => "all its workers are busy",
         Reason::Refused => "no process serves it at present",

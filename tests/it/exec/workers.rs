@@ -198,6 +198,39 @@ fn a_request_fails_when_its_device_is_reported_offline() {
 }
 
 #[test]
+fn a_request_waits_unsent_for_a_device_that_is_offline() {
+    let options = ["--offline-after", "2s"];
+    let mut dev = Machine::developer(&options);
+    let pi = dev.member("pi", &options);
+    let _server = serve(&pi, "room lab", "cat");
+    let mut client = requester(&dev);
+    let peer = peer_field(&pi);
+    assert_eq!(client.request(&peer, "first").as_deref(), Ok("first"));
+    pi.node.program.signal(Signal::STOP);
+    dev.node.wait("the report", |event| event.text("event") == "member_left");
+    for _ in 0..2 {
+        assert_eq!(client.request(&format!("{peer},\"timeoutMs\":300"), "unsent"), Err("tunnel".into()));
+    }
+    pi.node.program.signal(Signal::CONT);
+    assert_eq!(client.request(&peer, "last").as_deref(), Ok("last"));
+}
+
+#[test]
+fn a_request_outlasts_a_refusal_before_the_worker_has_connected() {
+    let mut dev = Machine::developer(&[]);
+    let pi = dev.member("pi", &[]);
+    // This connection can offer the name much sooner than a new process.
+    let mut worker = UnixStream::connect(pi.control()).expect("connects");
+    let mut request = start_asking(&dev, &[&pi.node.peer, "work"]);
+    pi.node.program.until_logged("was refused");
+    worker
+        .write_all(b"{\"upgrade\":\"answer\",\"service\":\"work\",\"from\":[\"room lab\"]}\n")
+        .expect("writes");
+    let _server = serve(&pi, "room lab", "echo back");
+    assert_eq!(request.next_line().as_deref(), Some("back"));
+}
+
+#[test]
 fn a_removed_member_gets_no_response_and_no_request_on_a_kept_stream() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);

@@ -236,6 +236,9 @@ impl<'a> DeviceView<'a> {
     /// Lists which leaves have the retained message of a subject.
     pub(super) fn rollout(&self, room: &Room, subject: &Subject) -> Result<RosterAnswer, Refusal> {
         let fleet = self.fleet(room, Some(subject));
+        if fleet.leaves.is_empty() {
+            return Err(Refusal::Contact(format!("this node has no leaves in '{room}'; ask their hub")));
+        }
         if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
             return Err(Refusal::Contact(format!(
                 "'{room}/{subject}' has no retained value for a leaf of this node; those are below all/ and to/NAME/"
