@@ -114,7 +114,7 @@ fn readings_wait_for_the_first_contact_and_a_large_value_for_a_leaf_that_is_away
     ok(&hub.machine, &format!("pub --retain --file {file} plant/all/image"));
     hub.until("rollout plant/all/image", "leaves that lack it: 1");
     let late = run(&hub.machine, "rollout --wait 1 plant/all/image");
-    assert!(late.code == Some(1) && late.stderr.contains("still lack the value: cellar"), "{late:?}");
+    assert!(late.code == Some(1) && late.stderr.contains("still lack the value: sensor/cellar"), "{late:?}");
     hub.machine.stop();
     hub.restart();
     cellar = start(&cellar.dir, "cellar", &[]);
