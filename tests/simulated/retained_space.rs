@@ -111,6 +111,26 @@ fn a_member_with_more_memory_does_not_push_out_the_values_of_a_small_one() {
 }
 
 #[test]
+fn a_member_that_has_started_on_a_full_disk_fetches_the_values_once_there_is_space() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK; 2]);
+        world.stop(bob.machine);
+        let values = fill(world, &ada, "a", 100, 15_000);
+        assert_eq!(values.len(), 100);
+        world.fill_disk(bob.machine, 2 << 20);
+        bob.start(world);
+        world.wait_until("a warning", |world| world.has_logged(bob.machine, "retained values were evicted"));
+        world.run_for(seconds(120));
+        assert!(reports_gap(world, &bob) && listed(world, &bob, "#").len() < 100);
+
+        world.disk_faults(bob.machine).capacity = None;
+        world.run_for(seconds(60));
+        assert_has(world, &bob, "#", &values);
+        assert!(!reports_gap(world, &bob));
+    });
+}
+
+#[test]
 fn readers_get_a_gap_at_a_member_that_had_no_space_for_values_also_after_a_restart() {
     simulate(|world| {
         let [ada, bob] = private_room(world, [DISK, &[DISK, &["--keep-disk", "1M"]].concat()]);

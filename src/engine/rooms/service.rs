@@ -468,6 +468,9 @@ impl Rooms {
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
         self.recovery.poll_regular(cx.stats, &mut self.shared);
+        while let Some(room) = self.shared.log.next_readmitted_room() {
+            self.shared.compare_from_start(&room);
+        }
         // Fetched envelopes are validated a few at a time.
         let steps = if recovery::must_pause_validation(&self.shared) { 0 } else { HISTORY_PER_TURN };
         for _ in 0..steps {

@@ -173,6 +173,14 @@ impl Database {
         self.space.max_retained_bytes()
     }
 
+    /// Updates [`Self::max_retained_bytes`] without a write.
+    pub(crate) fn look_for_space(&mut self) {
+        if self.file.is_sound && !self.is_detached {
+            // A failure is reported by the next write.
+            let _ = self.space.look_for_space(&self.file, self.metadata.size_limit());
+        }
+    }
+
     /// Commits the open transaction, together with the steady time. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         self.commit_transaction(steady)?;

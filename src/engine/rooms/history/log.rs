@@ -66,8 +66,11 @@ pub(crate) struct History {
     pub(crate) serial: u32,
     /// The number of retained values that were evicted since the latest warning about that.
     pub(crate) evicted: usize,
-    /// Whether retained values were evicted since they last took less than half of their limit.
-    has_evicted_values: bool,
+    /// The bytes that retained values could take at their latest eviction. `None` once they have taken less than
+    /// half of their limit again.
+    limit_at_eviction: Option<usize>,
+    /// The rooms that have lacked retained values and now have space for them, until those are requested.
+    pub(crate) readmitted: Vec<Room>,
     /// This node as an author. Its retained values are not evicted for those of others.
     local: Option<Author>,
     storage: Storage,
@@ -134,7 +137,8 @@ impl History {
             retained: FlatMap::default(),
             serial: 0,
             evicted: 0,
-            has_evicted_values: false,
+            limit_at_eviction: None,
+            readmitted: Vec::new(),
             local: None,
             storage: Storage::Memory,
             most_stored_bytes: 0,

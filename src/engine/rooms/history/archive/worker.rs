@@ -148,7 +148,12 @@ impl Worker {
                 let has_more = self.change(|database| database.tidy(&converted)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
-            Job::Measure => Outcome::Measured,
+            Job::Measure => {
+                if let Some(database) = &mut self.database {
+                    database.look_for_space();
+                }
+                Outcome::Measured
+            }
             Job::Resume { is_urgent } => {
                 // On a full disk, an attempt that nobody waits for is made only once in `STORE_RETRY_FULL`.
                 let is_attempt_due = is_urgent

@@ -40,6 +40,10 @@ impl Database {
         match *self {}
     }
 
+    pub(crate) fn look_for_space(&mut self) {
+        match *self {}
+    }
+
     pub(crate) fn queue_space(&mut self, _: bool) -> Option<u64> {
         match *self {}
     }

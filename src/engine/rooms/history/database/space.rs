@@ -158,6 +158,17 @@ impl Space {
         Ok(())
     }
 
+    /// Raises the limit of retained values if the disk has more space than at the latest transaction.
+    pub(super) fn look_for_space(&mut self, file: &File, size_limit: u64) -> Result<()> {
+        let configured_limit = size_limit.saturating_sub(self.wal_limit);
+        if self.retained_ceiling < configured_limit {
+            let FileSize { total, .. } = self.measure(&Sql::new(&file.connection))?;
+            let ceiling = configured_limit.min(self.by_disk(file, total, size_limit).retained);
+            self.retained_ceiling = self.retained_ceiling.max(ceiling);
+        }
+        Ok(())
+    }
+
     /// Measures the disk for a main file of `total` bytes.
     fn by_disk(&self, file: &File, total: u64, size_limit: u64) -> ByDisk {
         let disk = Disk::of(&file.path);

@@ -7,12 +7,12 @@
 //! Without a disk, the values have to fit into `--keep-bytes`. With a disk, only their index has to, since
 //! envelopes can be [shed](super::shedding).
 
-use std::ops::Add;
+use std::{mem, ops::Add};
 
 use super::{Class, Entry, History, Log, shares::Measure};
 use crate::{
     base::model::{
-        Room,
+        Room, Timestamp,
         batch::Origin,
         cursor::Author,
         space::{Cost, Space, UNLIMITED},
@@ -90,7 +90,28 @@ impl History {
         self.storage = storage;
         if let Storage::Disk(bytes) = storage {
             self.most_stored_bytes = self.most_stored_bytes.max(bytes.min(UNLIMITED as u64) as usize);
+            if self.limit_at_eviction.is_some_and(|before| self.most_stored_bytes / 2 > before) {
+                self.readmit_evicted_values();
+            }
         }
+    }
+
+    /// Lets evicted values come back if there is space again.
+    pub(super) fn readmit_evicted_values(&mut self) {
+        let has_space = self.is_half_empty(Cost::default());
+        self.limit_at_eviction =
+            self.limit_at_eviction.filter(|_| !has_space).map(|_| self.eviction_limit().whole);
+        self.retained.retain(|room, log| {
+            if has_space {
+                if mem::take(&mut log.dropped_values).has_any {
+                    self.readmitted.push(room.clone());
+                }
+                for share in log.authors.values_mut() {
+                    share.evicted_until = Timestamp::default();
+                }
+            }
+            !log.entries.is_empty() || log.dropped_values.has_any
+        });
     }
 
     /// Like [`Self::retain`], for a value that the disk has already, and that therefore needs no space there.
@@ -103,7 +124,8 @@ impl History {
     /// Returns the space of a room. `is_public` tells the rooms in which strangers can write.
     pub(crate) fn space(&self, room: &Room, is_public: &dyn Fn(&Room) -> bool) -> Space {
         let limit = self.limit();
-        let mut space = Space { may_displace: self.has_evicted_values, ..Space::of_only_room(limit) };
+        let mut space =
+            Space { may_displace: self.limit_at_eviction.is_some(), ..Space::of_only_room(limit) };
         for (other, log) in self.retained.iter().filter(|(other, _)| *other != room) {
             let cost = log.value_cost();
             let own_cost = self.local.map(|local| log.author_cost(local)).unwrap_or_default();
@@ -153,11 +175,7 @@ impl History {
 
     /// Evicts values until the rest fit: first deletions, and then the values of other members.
     pub(super) fn evict_values(&mut self) {
-        let mut limit = self.limit();
-        if matches!(self.storage, Storage::Disk(_)) {
-            // Values are not evicted because another program fills the disk.
-            limit.whole = self.most_stored_bytes;
-        }
+        let limit = self.eviction_limit();
         while !self.total_cost().fits(limit) {
             let of_others = self.local.map_or(Measure::Bytes, Measure::BytesExcept);
             if self.evict_step(Measure::Deletions) || self.evict_step(of_others) {
@@ -180,6 +198,7 @@ impl History {
     /// Evicts some of the values that `measure` selects, in the room that has most of them. Returns `false`
     /// if there are none.
     fn evict_step(&mut self, measure: Measure) -> bool {
+        let limit = self.eviction_limit();
         let largest = self.retained.iter_mut().max_by_key(|(_, log)| log.evictable_cost(measure));
         let Some((room, log)) = largest.filter(|(_, log)| log.evictable_cost(measure) > 0) else {
             return false;
@@ -192,7 +211,7 @@ impl History {
         let count = before - log.entries.len();
         if measure != Measure::Deletions {
             self.evicted += count;
-            self.has_evicted_values = true;
+            self.limit_at_eviction = Some(limit.whole);
             log.dropped_values.has_any |= count > 0;
             log.dropped_values.has_fetched |= log.fetched_count() < fetched_before;
         }
@@ -210,6 +229,14 @@ impl History {
                 let shed_bytes: usize = self.retained.values().map(|log| log.shed_bytes).sum();
                 Cost { index, whole: shed_bytes + index + UNCOMMITTED_BYTES }
             }
+        }
+    }
+
+    /// Like [`Self::limit`], except that values are not evicted because another program fills the disk.
+    fn eviction_limit(&self) -> Cost {
+        match self.storage {
+            Storage::Disk(_) => Cost { whole: self.most_stored_bytes, ..self.limit() },
+            Storage::Memory | Storage::FailedDisk => self.limit(),
         }
     }
 

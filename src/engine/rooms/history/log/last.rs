@@ -7,9 +7,9 @@
 
 use std::collections::vec_deque::Iter;
 
-use super::{DroppedValues, Entry, History, Log};
+use super::{Entry, History, Log};
 use crate::{
-    base::model::{MessageId, Room, Timestamp, batch::Standing, space::Cost},
+    base::model::{MessageId, Room, Timestamp, batch::Standing},
     engine::{
         api::walk::Bookmark,
         rooms::{
@@ -120,21 +120,6 @@ impl History {
         {
             log.remove(at);
         }
-    }
-
-    /// Lets evicted values come back if there is space again.
-    pub(super) fn readmit_evicted_values(&mut self) {
-        let has_space = self.is_half_empty(Cost::default());
-        self.has_evicted_values &= !has_space;
-        self.retained.retain(|_, log| {
-            if has_space {
-                log.dropped_values = DroppedValues::default();
-                for share in log.authors.values_mut() {
-                    share.evicted_until = Timestamp::default();
-                }
-            }
-            !log.entries.is_empty() || log.dropped_values.has_any
-        });
     }
 }
 

@@ -73,6 +73,8 @@ pub(super) struct Store {
     pub(super) rooms_keeping_chat: Vec<Room>,
     /// The rooms of which the disk knows that they lack retained values.
     pub(super) rooms_lacking_values: Vec<Room>,
+    /// While a room lacks retained values: when the disk is next measured.
+    pub(super) next_look_at: Option<Instant>,
     /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry_at: Option<Instant>,
     /// New versions of messages that are not committed yet. The messages themselves may not be in memory.
@@ -164,6 +166,7 @@ impl Store {
             denied: settings.deny.into(),
             rooms_keeping_chat: Vec::new(),
             rooms_lacking_values: Vec::new(),
+            next_look_at: None,
             first_expiry_at: Some(now + FIRST_EXPIRY),
             uncommitted_replacements: Vec::new(),
             imported_replacements: imported,
@@ -328,6 +331,7 @@ impl Store {
             (!self.rooms_to_restore.is_empty()).then_some(now),
             self.archive.next_timeout(now),
             self.archive.next_measurement(),
+            self.next_look_at,
             self.first_expiry_at,
         ]
         .into_iter()
@@ -424,6 +428,7 @@ impl RoomLog {
         self.handle_archive_events(Some(cx.mesh));
         self.shed_values();
         self.store_lacking_rooms(clocks.now());
+        self.look_for_space(clocks.now());
         self.poll_full_queue(clocks);
         let is_shutdown = false;
         self.commit(is_shutdown, clocks);

@@ -1,6 +1,6 @@
 //! The part of `RoomLog` that limits the retained values, and moves their envelopes between memory and disk.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::RoomLog;
 use crate::{
@@ -14,6 +14,9 @@ use crate::{
 /// While the memory of the process is full, retained values that the disk has get a quarter of their usual
 /// memory.
 const LOW_MEMORY_DIVISOR: usize = 4;
+
+/// Interval at which the disk is measured while a room lacks retained values. Otherwise only a write measures it.
+const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl RoomLog {
     /// Returns the space that a room has for retained values.
@@ -45,6 +48,22 @@ impl RoomLog {
     /// Records that this node had no space to retain a value of a room.
     pub(crate) fn on_value_dropped(&mut self, room: &Room) {
         self.history.on_value_dropped(room);
+    }
+
+    /// Measures the disk if that is due, since another program may have made space for the values that are lacking.
+    pub(super) fn look_for_space(&mut self, now: Instant) {
+        let Some(store) = self.store_mut() else { return };
+        if store.next_look_at.take_if(|due| *due <= now).is_some() {
+            store.archive.measure();
+        }
+        if store.next_look_at.is_none() && !store.rooms_lacking_values.is_empty() {
+            store.next_look_at = Some(now + LOOK_INTERVAL);
+        }
+    }
+
+    /// Returns a room whose retained values have to be requested again, because there is space for them now.
+    pub(crate) fn next_readmitted_room(&mut self) -> Option<Room> {
+        self.history.readmitted.pop()
     }
 
     /// Tells the disk which rooms have begun or ceased to lack retained values, so that their readers also get
