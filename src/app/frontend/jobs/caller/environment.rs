@@ -84,13 +84,34 @@ pub(super) fn paths() -> Vec<(Vec<u8>, PathBuf)> {
 }
 
 /// Returns cargo's folder for the temporary files of tests, whose path is compiled into them as
-/// `CARGO_TARGET_TMPDIR`. The test `program` is `PROFILE/deps/NAME` beside that folder.
+/// `CARGO_TARGET_TMPDIR`.
 pub(super) fn scratch_dir(program: &Path) -> Option<PathBuf> {
     env::var_os(MANIFEST_DIR)?;
-    Some(program.ancestors().nth(3)?.join("tmp")).filter(|dir| dir.is_dir())
+    Some(profile_dir(program)?.with_file_name("tmp")).filter(|dir| dir.is_dir())
+}
+
+/// Returns the folder `PROFILE` of a test's program. Depending on the version of cargo, the program is
+/// `PROFILE/build/PACKAGE/HASH/out/NAME` or `PROFILE/deps/NAME`.
+fn profile_dir(program: &Path) -> Option<&Path> {
+    let dir = program.parent()?;
+    dir.ancestors().nth(if dir.ends_with("out") { 4 } else { 1 })
 }
 
 /// Returns `NAME=VALUE` for a variable of this process.
 fn assignment(name: &str) -> Option<Vec<u8>> {
     Some([name.as_bytes(), b"=", env::var_os(name)?.as_bytes()].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_profile_of_a_test_is_found_in_each_layout_of_cargo() {
+        let profile = Some(Path::new("/work/target/debug"));
+        assert_eq!(profile_dir(Path::new("/work/target/debug/deps/app-1f")), profile);
+        assert_eq!(profile_dir(Path::new("/work/target/debug/build/app/1f/out/app-1f")), profile);
+        let this_test = env::current_exe().expect("this program");
+        assert!(profile_dir(&this_test).is_some_and(|dir| dir.join("build").is_dir()));
+    }
 }
