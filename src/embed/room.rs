@@ -161,7 +161,7 @@ impl Room {
         let messages = self.unconfirmed.load(Relaxed);
         self.ask(Command::Confirm { room: Some(self.id()), messages }).await?;
         // The subtraction saturates, because a concurrent flush may have confirmed the same messages.
-        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_sub(messages)));
+        let _ = self.unconfirmed.try_update(Relaxed, Relaxed, |count| Some(count.saturating_sub(messages)));
         Ok(())
     }
 
@@ -350,7 +350,7 @@ impl Room {
 
     fn add_unconfirmed(&self, sent: u32) {
         // The update cannot fail, since the closure always returns `Some`.
-        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
+        let _ = self.unconfirmed.try_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
     }
 
     /// Sends one message. While no member is reachable, retries until `self.patience` has passed.

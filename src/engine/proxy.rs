@@ -321,7 +321,7 @@ impl Proxy {
         } else if failure.get() != Some(Reason::Denied) {
             return None;
         }
-        Some(self.known_networks(Some(String::from_utf8_lossy(&bytes).into())).await)
+        Some(self.known_networks(Some(String::from_utf8_lossy_owned(bytes))).await)
     }
 
     /// See [`ForwardCommand::Networks`].

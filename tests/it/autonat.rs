@@ -3,6 +3,8 @@
 //!
 //! All of them are on the loopback interface, which is a world of its own to them.
 
+#![allow(unreachable_code, reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur")]
+
 use std::{
     net::{TcpListener, UdpSocket},
     sync::mpsc,

@@ -27,7 +27,7 @@ pub(crate) fn bounded(message: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use simple_dns::Packet;
+    use simple_dns::{Packet, ParsingOptions};
 
     use super::*;
 
@@ -37,7 +37,7 @@ mod tests {
         message.extend(names.iter().flat_map(|name| name.iter().chain(&[0, 1, 0, 1])));
         let message = bounded(&message)?;
         Some(
-            Packet::parse(&message)
+            Packet::parse_with(&message, ParsingOptions::new().mdns(true))
                 .ok()?
                 .questions
                 .iter()

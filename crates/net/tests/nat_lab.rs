@@ -67,7 +67,8 @@ fn meet(server_kind: Kind, caller_kind: Kind, carrier: Carrier) -> Result {
 fn program(variable: &str, default: &str) -> Result<PathBuf> {
     let path = match env::var_os(variable) {
         Some(path) => path.into(),
-        None => env::current_exe()?.ancestors().nth(2).ok_or("no target directory")?.join(default),
+        // This program is `PROFILE/build/PACKAGE/HASH/out/NAME`.
+        None => env::current_exe()?.ancestors().nth(5).ok_or("no target directory")?.join(default),
     };
     assert!(path.is_file(), "there is no program at {}: build it, or set {variable}", path.display());
     Ok(path)

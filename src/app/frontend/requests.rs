@@ -68,7 +68,7 @@ enum Failed {
     /// The request is invalid, and the connection ends.
     Invalid(String),
     Refused(Refusal),
-    At(Device, RequestError),
+    At(Box<Device>, RequestError),
 }
 
 impl From<Refusal> for Failed {
@@ -134,7 +134,7 @@ async fn send(
     let device = Device { peer, name: head.text("peer").into() };
     match request.send_to(peer, &service, &requests.kept_streams, handle).await {
         Ok(response) => Ok((device, response)),
-        Err(error) => Err(Failed::At(device, error)),
+        Err(error) => Err(Failed::At(Box::new(device), error)),
     }
 }
 

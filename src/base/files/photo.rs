@@ -212,8 +212,12 @@ fn tiff_value(tiff: &[u8], tag: u16) -> Option<u16> {
     let offset = if is_big_endian { u32::from_be_bytes(offset) } else { u32::from_le_bytes(offset) };
     let directory = tiff.get(offset as usize..)?;
     let count = short(directory)?.into();
-    let entry =
-        directory[2..].chunks_exact(ENTRY_BYTES).take(count).find(|entry| short(entry) == Some(tag))?;
+    let entry = directory[2..]
+        .as_chunks::<ENTRY_BYTES>()
+        .0
+        .iter()
+        .take(count)
+        .find(|entry| short(*entry) == Some(tag))?;
     short(&entry[8..])
 }
 

@@ -3,6 +3,8 @@
 //! Gossipsub, the relay server and mDNS are optional. The methods that concern the relay do nothing in a node without
 //! one.
 
+#![allow(unreachable_code, reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur")]
+
 use std::sync::Arc;
 
 use futures::channel::mpsc;

@@ -1,5 +1,7 @@
 //! The protocols in an endpoint's swarm. `B` is the behaviour of the program that uses the endpoint.
 
+#![allow(unreachable_code, reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur")]
+
 use libp2p::{PeerId, swarm::NetworkBehaviour};
 
 use crate::{

@@ -560,7 +560,7 @@ impl Publisher {
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         let content = match self.subject.clone() {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
-            None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
+            None => Content::Text(String::from_utf8_lossy_owned(bytes)),
         };
         let give_up = Instant::now() + self.wait;
         let mut waiting_notice = None;

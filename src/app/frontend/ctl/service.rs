@@ -228,7 +228,7 @@ impl Service {
         let mut output = Vec::new();
         ours.read_to_end(&mut output).map_err(CtlError::Stdio)?;
         wait(child, &words)?;
-        Ok(String::from_utf8_lossy(&output).into())
+        Ok(String::from_utf8_lossy_owned(output))
     }
 
     fn systemctl_with<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {

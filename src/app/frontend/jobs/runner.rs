@@ -318,7 +318,7 @@ fn describe(job: &Job) -> String {
         words.extend(argument);
     }
     words.truncate(LOGGED_COMMAND_BYTES);
-    String::from_utf8_lossy(&words).into()
+    String::from_utf8_lossy_owned(words)
 }
 
 /// Starts a thread that ends the running job and this process at SIGINT, SIGTERM or SIGHUP.

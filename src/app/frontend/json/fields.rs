@@ -106,7 +106,7 @@ impl Fields {
     /// Removes the quoting from a typed file name. When a file is dropped on a terminal, the terminal quotes
     /// its name or escapes the spaces with backslashes.
     pub(in crate::app::frontend) fn unquoted(&self, name: &str) -> String {
-        match name.strip_prefix(spelling::is_quote).and_then(|name| name.strip_suffix(spelling::is_quote)) {
+        match name.strip_circumfix(spelling::is_quote, spelling::is_quote) {
             _ if !self.is_typed => name.into(),
             Some(inside) => inside.into(),
             None if name.contains("\\ ") => name.replace('\\', ""),

@@ -97,7 +97,7 @@ pub(super) async fn send(
         }
         return match result {
             Ok(response) => Ok((device, response)),
-            Err(error) => Err(Failed::At(device, error)),
+            Err(error) => Err(Failed::At(Box::new(device), error)),
         };
     }
 }

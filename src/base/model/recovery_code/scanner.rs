@@ -302,7 +302,7 @@ mod tests {
     /// How many passages in 10,000 lines get as far as the checksum.
     fn candidates(line: impl Fn(&mut Rng) -> Vec<u8>) -> usize {
         let (mut rng, mut scanner, mut count) = (Rng::with_seed(1), Scanner::new(), 0);
-        for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain([b'\n'])) {
+        for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain(*b"\n")) {
             let fills_lines = byte == b'\n' && scanner.line_starts & FIRST_DIGIT_BIT != 0;
             let is_end = !byte.is_ascii_alphanumeric() && scanner.is_in_word || fills_lines;
             count += usize::from(

@@ -189,7 +189,7 @@ impl Change {
         let links = with_revision(field(ORIGINAL, &self.message.id), DELETED);
         let mut versions = vec![self.version(Body::text(DELETED_TEXT), links)];
         let corrections =
-            Fields(&self.envelope.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
+            Fields(&self.envelope.header.links).bytes(CORRECTIONS).as_chunks::<CORRECTION_BYTES>().0.iter();
         versions.extend(corrections.filter_map(|item| self.blanked_correction(item)));
         versions
     }

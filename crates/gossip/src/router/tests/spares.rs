@@ -1,5 +1,7 @@
 //! Spare parents: what they gain on a lossy network, and where they must cost nothing.
 
+use fastrand::Rng;
+
 use super::*;
 use crate::router::spares::{BUSY_AUTHOR_PAUSE, MAX_SPARE_BYTES, MAX_SPARE_MISSES, SPARES_PER_LATE_MESSAGE};
 
@@ -11,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 impl Network {
     /// Links take 45 ms with a deviation of 10 ms, and lose this share of the writes.
     fn impair(&mut self, loss: f64, seed: u64) {
-        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut rng = Rng::with_seed(seed);
         self.latency = Duration::from_millis(15);
         self.delay = Box::new(move |_, _| {
             let jitter = Duration::from_millis((0..3).map(|_| rng.u64(..=20)).sum());

@@ -1,5 +1,7 @@
 //! Trees and their repair, and peers that take a place in a mesh for nothing.
 
+use fastrand::Rng;
+
 use super::*;
 use crate::{
     router::tree::{MAX_AWAITED, NOTE_DELAY, NOTE_INTERVAL, SECOND_REQUEST_DELAY},
@@ -26,7 +28,7 @@ impl Network {
 
     /// Each node has dialled five others.
     pub(super) fn sparse(count: usize) -> Self {
-        let mut rng = fastrand::Rng::with_seed(7);
+        let mut rng = Rng::with_seed(7);
         let mut links = Vec::new();
         for node in 0..count {
             let free = |other: &usize| *other != node && !links.contains(&(*other, node));

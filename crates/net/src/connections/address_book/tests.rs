@@ -503,7 +503,7 @@ proptest! {
                 0..3 => book.learn(p, [at], source, now),
                 3 => book.forget_source(p, None, source),
                 4 => {
-                    book.connected(p, Some(&at).filter(|_| source > Source::Member), now);
+                    book.connected(p, (source > Source::Member).then_some(&at), now);
                     connected.insert(p);
                 }
                 5 => {

@@ -1,5 +1,7 @@
 //! Swarms in memory: this behaviour at one end, and at the other upstream's, or streams that a test writes by hand.
 
+#![allow(unreachable_code, reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur")]
+
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
 use libp2p::{
     StreamProtocol, Swarm,

@@ -67,5 +67,5 @@ pub(super) fn host_response(owner: &str, ip: IpAddr, ttl: u32) -> Vec<u8> {
     };
     let mut packet = Packet::new_reply(0);
     packet.answers.push(ResourceRecord::new(Name::new_unchecked(owner), CLASS::IN, ttl, data));
-    packet.build_bytes_vec_compressed().unwrap_or_default()
+    message::encode(&packet).unwrap_or_default()
 }

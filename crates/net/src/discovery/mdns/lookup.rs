@@ -15,6 +15,7 @@ use warren_base::{flat::FlatSet, timeout::timeout};
 
 use super::{
     core::{PORT, Segment},
+    message,
     socket::Socket,
 };
 use crate::{
@@ -56,7 +57,7 @@ pub async fn addresses(name: &str, networks: &[Prefix]) -> Vec<IpAddr> {
         let wants_unicast = false;
         query.questions.push(Question::new(name.clone(), kind.into(), CLASS::IN.into(), wants_unicast));
     }
-    let query = query.build_bytes_vec_compressed().unwrap_or_default();
+    let query = message::encode(&query).unwrap_or_default();
     let segments = segments(&assignments(), networks);
     let mut sockets: Vec<Socket> =
         segments.iter().filter_map(|segment| Socket::open(*segment).ok()).take(SEGMENTS).collect();
@@ -125,7 +126,7 @@ fn segments(own: &[Assignment], networks: &[Prefix]) -> FlatSet<Segment> {
 /// Adds the addresses of `name` in a datagram to `found`, if the datagram is an answer.
 pub(super) fn add_addresses(datagram: &[u8], name: &Name<'_>, found: &mut Vec<IpAddr>) {
     let Some(bytes) = dns::bounded(datagram) else { return };
-    let Ok(packet) = Packet::parse(&bytes) else { return };
+    let Some(packet) = message::decode(&bytes) else { return };
     if !packet.has_flags(PacketFlag::RESPONSE) {
         return;
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use simple_dns::{
-    CLASS, Name, Packet, PacketFlag, QTYPE, Question, ResourceRecord, TYPE,
+    CLASS, Name, Packet, PacketFlag, ParsingOptions, QTYPE, Question, ResourceRecord, TYPE, WritingOptions,
     rdata::{PTR, RData, SRV, TXT},
 };
 
@@ -61,12 +61,21 @@ pub(super) fn read(bytes: &[u8]) -> Option<Message> {
         return None;
     }
     let bytes = dns::bounded(bytes)?;
-    let packet = Packet::parse(&bytes).ok()?;
+    let packet = decode(&bytes)?;
     if packet.has_flags(PacketFlag::RESPONSE) {
         parse_answer(&packet).map(Message::Answer)
     } else {
         parse_query(&packet).map(Message::Query)
     }
+}
+
+/// Parses by the rules of mDNS, which allow several questions, and give the top bit of a class another meaning.
+pub(super) fn decode(bytes: &[u8]) -> Option<Packet<'_>> {
+    Packet::parse_with(bytes, ParsingOptions::new().mdns(true).with_derived_budget(bytes.len())).ok()
+}
+
+pub(super) fn encode(packet: &Packet<'_>) -> Option<Vec<u8>> {
+    packet.build_bytes_vec_with(WritingOptions::new().mdns(true).compression(true)).ok()
 }
 
 fn parse_query(packet: &Packet<'_>) -> Option<Query> {
@@ -129,7 +138,7 @@ fn dnsaddr(value: &[u8]) -> Option<(PeerId, Multiaddr)> {
 pub(super) fn peer_query() -> Vec<u8> {
     let mut packet = Packet::new_query(0);
     packet.questions.push(question(SERVICE));
-    packet.build_bytes_vec_compressed().unwrap_or_default()
+    encode(&packet).unwrap_or_default()
 }
 
 fn question(name: &str) -> Question<'_> {
@@ -207,7 +216,7 @@ impl Announcement<'_> {
             }
         }
         add(&instance, RData::TXT(text));
-        packet.build_bytes_vec_compressed().ok().filter(|bytes| bytes.len() <= limits::MDNS_DATAGRAM_BYTES)
+        encode(&packet).filter(|bytes| bytes.len() <= limits::MDNS_DATAGRAM_BYTES)
     }
 }
 
@@ -274,7 +283,7 @@ mod tests {
                 (40_000..40_004).flat_map(of_port).map(|rest| format!("/{family}/{ip}/{rest}").parse());
             let (peer, addrs) = (PeerId::random(), addrs.collect::<Result<Vec<_>, _>>().expect("addresses"));
             let bytes = multicast(peer, &addrs, 360);
-            let packet = Packet::parse(&bytes).expect("a message");
+            let packet = decode(&bytes).expect("a message");
             let [service, host, text] = &packet.additional_records[..] else { panic!("{packet:?}") };
             let RData::SRV(data) = &service.rdata else { panic!("{service:?}") };
             assert_eq!(service.name.to_string(), format!("{NAME}._p2p._udp.local"));
@@ -304,7 +313,7 @@ mod tests {
         let (peer, addrs) = (PeerId::random(), addrs(1));
         let query = Query { id: 7, asks_for_peers: true, ..Query::default() };
         let bytes = Announcement { name: NAME, peer, addrs: &addrs, ttl: 360 }.legacy(&query);
-        let packet = Packet::parse(&bytes).expect("a message");
+        let packet = decode(&bytes).expect("a message");
         assert_eq!((packet.id(), packet.questions.len()), (7, 1));
         assert!(packet.additional_records.iter().all(|record| !record.cache_flush && record.ttl == 10));
         assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 10 })));
@@ -318,7 +327,7 @@ mod tests {
         assert_eq!(read(&bytes), Some(Message::Query(Query { asks_for_services: true, ..Query::default() })));
         let (peer, addrs) = (PeerId::random(), addrs(1));
         let bytes = Announcement { name: NAME, peer, addrs: &addrs, ttl: 360 }.multicast(true);
-        assert_eq!(Packet::parse(&bytes).expect("a message").answers.len(), 2);
+        assert_eq!(decode(&bytes).expect("a message").answers.len(), 2);
         assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 360 })));
     }
 
@@ -341,7 +350,7 @@ mod tests {
             ResourceRecord::new(Name::new_unchecked(own), CLASS::IN, 9, RData::TXT(text)),
         ];
         let addrs = vec!["/ip4/192.0.2.1/tcp/1".parse().expect("an address")];
-        let bytes = packet.build_bytes_vec_compressed().expect("a message");
+        let bytes = encode(&packet).expect("a message");
         assert_eq!(read(&bytes), Some(Message::Answer(PeerAnswer { peer, addrs, ttl: 9 })));
     }
 

@@ -109,8 +109,12 @@ impl Query {
             false,
         ));
         let bytes = packet.build_bytes_vec_compressed().ok()?;
-        *packet.opt_mut() =
-            Some(OPT { opt_codes: Vec::new(), udp_packet_size: limits::DNS_UDP_BYTES as u16, version: 0 });
+        *packet.opt_mut() = Some(OPT {
+            opt_codes: Vec::new(),
+            udp_packet_size: limits::DNS_UDP_BYTES as u16,
+            version: 0,
+            flags: 0,
+        });
         Some(Query { kind, bytes, with_edns: packet.build_bytes_vec_compressed().ok()? })
     }
 

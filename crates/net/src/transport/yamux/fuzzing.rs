@@ -21,8 +21,7 @@ pub fn connection(script: &[u8]) {
     let (mut core, mut now) = (Core::new(false), Instant::now());
     let cx = Context::from_waker(Waker::noop());
     let mut held = Vec::new();
-    for step in script.chunks_exact(4) {
-        let [action, stream, flags, amount] = [step[0], step[1], step[2], step[3]];
+    for &[action, stream, flags, amount] in script.as_chunks().0 {
         now += Duration::from_millis(u64::from(amount));
         if action % 2 == 0 {
             // Mostly data, seldom an unknown type or the end of the connection.

@@ -70,7 +70,7 @@ impl SystemTopics {
         if !topic.starts_with(SYSTEM) {
             return true;
         }
-        let Some(name) = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state")) else {
+        let Some(name) = topic.strip_circumfix(CONNECTIONS, "/state") else {
             return false;
         };
         let is_name_taken = find_link(&self.links, name).is_some() || self.is_broker_topic(topic);

@@ -59,7 +59,7 @@ impl<'a> Pages<'a> {
                 _ => page.len(),
             };
             let cell_count = read_big_endian(&page[3..5]) as usize;
-            for cell_offset in page[header_bytes..].chunks_exact(2).take(cell_count) {
+            for cell_offset in page[header_bytes..].as_chunks::<2>().0.iter().take(cell_count) {
                 let Some(cell) = page.get(read_big_endian(cell_offset) as usize..) else { continue };
                 if let Some(row) = self.row(page[0], cell) {
                     visit(&row)?;

@@ -118,7 +118,7 @@ fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2],
 
 /// Continues the checksum of the write-ahead log over `bytes`, as SQLite computes it.
 fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool) -> [u32; 2] {
-    for words in bytes.chunks_exact(8) {
+    for words in bytes.as_chunks::<8>().0 {
         let [one, other] =
             if is_big_endian { two_numbers(words) } else { two_numbers(words).map(u32::swap_bytes) };
         first = first.wrapping_add(one).wrapping_add(second);

@@ -200,7 +200,7 @@ pub(super) fn parse(mut bytes: &[u8]) -> Option<(Response, Progress)> {
         } else {
             (rest.to_vec(), length.is_some_and(|length| rest.len() >= length))
         };
-        let body = String::from_utf8_lossy(&content).into_owned();
+        let body = String::from_utf8_lossy_owned(content);
         let progress = match (xml::is_complete(&body), is_length_reached) {
             (true, _) => Progress::Complete,
             (false, true) => Progress::LengthReached,

@@ -57,7 +57,7 @@ impl Hashes {
         let slot = digest(&SHA256, current_dir.as_os_str().as_bytes()).as_ref()[0];
         let path = cache_dir().map(|dir| dir.join(format!("hashes-{slot}")));
         let bytes = path.as_ref().and_then(|path| fs::read(path).ok()).unwrap_or_default();
-        let records = bytes.chunks_exact(STAMP_BYTES + SHA256_OUTPUT_LEN);
+        let records = bytes.as_chunks::<{ STAMP_BYTES + SHA256_OUTPUT_LEN }>().0.iter();
         let stored =
             records.filter_map(|record| Some((*record.first_chunk()?, *record.last_chunk()?))).collect();
         let began_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
