@@ -292,3 +292,25 @@ fn up_succeeds_only_when_the_hub_has_accepted_the_board() {
         assert!(output.code() == Some(1) && output.stderr.concat().contains("has not reached"), "{output:?}");
     });
 }
+
+#[test]
+fn a_rollout_is_awaited_across_a_restart_of_the_hub() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "valve", REMEMBER);
+        site.cut_off(world, &leaf);
+        retain(world, &site.hub, "all/mode", "winter");
+        let rollout = world.spawn_command(site.hub.machine, &["rollout", "--wait", "10m", "den/all/mode"]);
+        world.run_for(seconds(5));
+        restart(world, &site.hub);
+        world.run_for(seconds(5));
+        assert_eq!(world.output(rollout).code(), None);
+        world.reconnect(site.hub.machine, leaf.machine);
+        let output = world.wait_for_command(rollout);
+        assert!(
+            output.code() == Some(0) && output.stdout.concat().contains("leaves that have it: 1"),
+            "{:?}",
+            output.stderr
+        );
+    });
+}

@@ -4,7 +4,7 @@ use std::{thread, time::Instant};
 
 use tinyjson::JsonValue;
 
-use super::{CtlError, job::Job, limits::NODE_RETRY, pubsub::seconds};
+use super::{CtlError, forward::reconnect, job::Job, limits::NODE_RETRY, pubsub::seconds};
 use crate::{
     app::frontend::json::{Reading, value::field},
     base::{model::label, standard_streams::waiting},
@@ -21,6 +21,12 @@ pub(super) fn wait(job: &Job<'_>) -> Result<(), CtlError> {
     let notice = waiting(&"the leaves");
     let (answer, lacking) = loop {
         let answer = client.ask(&command_json);
+        if let Err(CtlError::Gone | CtlError::Broken(_)) = answer
+            && let Some(successor) = reconnect(&mut || job.node.connect(), &|| began.elapsed() > limit)
+        {
+            client = successor;
+            continue;
+        }
         let lacking = answer.as_ref().map(|answer| lacking_leaves(&answer.value)).unwrap_or_default();
         let Some(time_left) = limit.checked_sub(began.elapsed()) else { break (answer, lacking) };
         if lacking.is_empty() {
