@@ -15,6 +15,7 @@ mod contacts;
 pub(crate) mod delivery;
 pub(crate) mod devices;
 pub(crate) mod directions;
+pub(crate) mod duplex;
 mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;

@@ -12,12 +12,13 @@ use libp2p::PeerId;
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
+    duplex::Duplex,
     log_page::LogPage,
     mail::Direct,
     payload::PayloadCommand,
     reply,
     search::Search,
-    tunnels::{Calls, Failure, OpenChannel},
+    tunnels::{Calls, Failure, OpenChannel, Reason},
     walk::Walk,
 };
 use crate::{
@@ -41,7 +42,7 @@ pub(crate) enum InternalRequest {
     Scan(Box<Search>, AnswerSender),
     /// Joins a private room, and creates it first if it does not exist.
     CreatePrivate(Room, AnswerSender),
-    OpenStream(OpenChannel, Arc<Failure>, AnswerSender),
+    OpenStream(OpenChannel<Duplex>, Arc<Failure>, AnswerSender),
     ServeStreams(Box<StreamService>, Responder<()>),
     HasPrivateRoom(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
@@ -140,6 +141,7 @@ impl Handle {
 
     /// Opens a channel as [`TunnelCommand::Open`](super::TunnelCommand::Open) does. If it fails, `failure` has the reason.
     pub(crate) async fn open_stream(&self, open: OpenChannel, failure: Arc<Failure>) -> Result<(), Refusal> {
+        let open = open.polled().inspect_err(|_| failure.on_refused(Reason::Busy))?;
         self.ask_internal(|answer| InternalRequest::OpenStream(open, failure, answer)).await.map(drop)
     }
 

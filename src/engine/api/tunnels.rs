@@ -8,6 +8,7 @@ use async_channel::Sender;
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 
+use super::{Refusal, duplex::Duplex};
 use crate::{
     base::{
         model::{Nick, PeerName},
@@ -41,11 +42,11 @@ pub(crate) struct Call {
 
 /// A request to connect a socket to a service of a peer.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenChannel {
+pub(crate) struct OpenChannel<S = Arc<Socket>> {
     pub peer: PeerId,
     pub service: Service,
     /// A stream socket, or a connected datagram socket for a UDP port.
-    pub socket: Arc<Socket>,
+    pub socket: S,
     /// A text that is written to the socket when the peer has accepted, before the peer's data.
     pub greeting: String,
 }
@@ -56,6 +57,13 @@ impl OpenChannel {
         let (frontend_end, engine_end) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
         let open = Self { peer, service, socket: Arc::new(engine_end), greeting: String::new() };
         Ok((open, frontend_end))
+    }
+
+    /// Registers the socket for polling.
+    pub(crate) fn polled(self) -> Result<OpenChannel<Duplex>, Refusal> {
+        let Self { peer, service, socket, greeting } = self;
+        let socket = Duplex::of_channel(socket).map_err(|e| Refusal::Tunnel(e.to_string()))?;
+        Ok(OpenChannel { peer, service, socket, greeting })
     }
 }
 
@@ -137,6 +145,12 @@ pub(crate) trait Calls: Debug + Send + Sync {
     /// Whether the frontend speaks the protocol by which `warren exec` and `warren ask --any` find a free device.
     fn takes_pooled_calls(&self) -> bool {
         false
+    }
+
+    /// Like [`Self::offer`], for a call that needs no socket. Returns the tunnel's end of it, or `None` if the
+    /// frontend wants a socket.
+    fn offer_in_memory(&self, _: PeerId, _: &Service) -> Option<Result<Duplex, Reason>> {
+        None
     }
 
     /// Passes a call to the frontend. The frontend returns a [`Failure`] if it wants to learn why the channel

@@ -22,12 +22,13 @@ use crate::{
     base::{
         accounts::Account,
         features,
-        model::{Nick, PeerName, Room},
+        model::{Nick, PeerName, PeerNameError, Room},
     },
     engine::{
         api::{
             Answer, AnswerSender, Command, ContactCommand, Failure, FileCommand, ForwardCommand, OpenChannel,
             PeerInfo, Reason, Refusal, Request, TunnelCommand,
+            duplex::Duplex,
             internal::{InternalRequest, StreamService},
             reply, reply_when_stored,
         },
@@ -190,7 +191,7 @@ impl Node {
         self.tunnels.get().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
         Account::Tunnels.switch();
         match command {
-            TunnelCommand::Open(open) => self.open_channel(open, None, &client.channel()),
+            TunnelCommand::Open(open) => self.open_channel(open.polled()?, None, &client.channel()),
             TunnelCommand::Serve { service, from, calls } => {
                 self.serve_streams(StreamService {
                     service,
@@ -213,7 +214,12 @@ impl Node {
         Ok(())
     }
 
-    fn open_channel(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, answer: &AnswerSender) {
+    fn open_channel(
+        &mut self,
+        open: OpenChannel<Duplex>,
+        failure: Option<Arc<Failure>>,
+        answer: &AnswerSender,
+    ) {
         let is_leaf = self.rooms.get().is_some_and(|rooms| rooms.has_leaf(&open.peer));
         if is_leaf && !self.connections.table.has(&open.peer) {
             if let Some(failure) = failure {
@@ -230,11 +236,18 @@ impl Node {
     }
 
     fn resolve_for_tunnel(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
-        let peer = match self.rooms.get_mut() {
-            Some(rooms) => rooms.directory().resolve_and_address(name)?,
-            None => self.contacts.stored().resolve(name)?,
+        let local = *self.swarm.local_peer_id();
+        let found = match self.rooms.get_mut() {
+            Some(rooms) => rooms.directory().resolve_and_address(name),
+            None => self.contacts.stored().resolve(name),
         };
-        if peer == *self.swarm.local_peer_id() { Err(Refusal::Itself(peer)) } else { Ok(peer) }
+        match found {
+            Ok(peer) if peer == local => Err(Refusal::Itself(local)),
+            Err(Refusal::PeerName(PeerNameError::Unknown(nick))) if nick == *self.choices.nick() => {
+                Err(Refusal::Itself(local))
+            }
+            found => found,
+        }
     }
 
     /// Lists or changes the lasting forwards. The answer to a change waits until the change is stored.

@@ -1,16 +1,16 @@
-//! A socket that carries heads, which are lines, and payloads of a known length.
+//! A [`Duplex`] that carries heads, which are lines, and payloads of a known length.
 //!
-//! Each function returns `None` if the socket has closed or failed. A cancelled read loses nothing.
+//! Each function returns `None` if that has closed or failed. A cancelled read loses nothing.
 
-use std::{future::poll_fn, io::Read, mem::MaybeUninit, sync::Arc};
-
-use rustix::{
-    event::{PollFd, PollFlags, Timespec},
-    net::SendFlags,
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Poll, ready},
 };
+
 use socket2::{Domain, Socket, Type};
 
-use crate::net::transport::readiness::PolledSocket;
+use crate::{engine::api::duplex::Duplex, net::transport::readiness::PolledSocket};
 
 /// Maximum length of a head. It may be the text of an error, or name a service with its tags.
 const HEAD_BYTES: usize = 8 * 1024;
@@ -19,14 +19,18 @@ const HEAD_BYTES: usize = 8 * 1024;
 const READ_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Framed {
-    pub(crate) socket: PolledSocket,
+    pub(crate) duplex: Duplex,
     /// The bytes that were read and not yet taken.
     input: Vec<u8>,
 }
 
 impl Framed {
     pub(crate) fn new(socket: PolledSocket) -> Self {
-        Framed { socket, input: Vec::new() }
+        Framed::over(Duplex::Socket(socket))
+    }
+
+    pub(crate) fn over(duplex: Duplex) -> Self {
+        Framed { duplex, input: Vec::new() }
     }
 
     /// Returns one end of a new pair of sockets, and the other end in blocking mode.
@@ -60,37 +64,51 @@ impl Framed {
 
     /// Writes `head` to `sink`, together with as much of a payload of `length` bytes as has arrived. Returns the
     /// number of bytes that are missing. If the write fails, the payload can still go elsewhere.
-    pub(crate) async fn pass_start(&mut self, head: &str, length: usize, sink: &Framed) -> Option<usize> {
+    pub(crate) async fn pass_start(&mut self, head: &str, length: usize, sink: &mut Framed) -> Option<usize> {
         let count = length.min(self.input.len());
         sink.write(&[head.as_bytes(), &self.input[..count]].concat()).await?;
         self.input.drain(..count);
         Some(length - count)
     }
 
-    /// Passes on the bytes that [`Self::pass_start`] has found missing.
-    pub(crate) async fn pass_rest(&mut self, mut missing: usize, sink: &Framed) -> Option<()> {
-        while missing > 0 {
-            self.fill().await?;
-            missing = self.pass_start("", missing, sink).await?;
-        }
-        self.input.shrink_to_fit();
-        Some(())
+    /// Passes on the bytes that [`Self::pass_start`] has found missing. If `stops_at_answer`, this gives up rather
+    /// than wait for a sink that has something to say.
+    pub(crate) async fn pass_rest(
+        &mut self,
+        mut missing: usize,
+        sink: &mut Framed,
+        stops_at_answer: bool,
+    ) -> Option<()> {
+        let pass = |cx: &mut Context<'_>| {
+            while missing > 0 {
+                let step = match &self.input[..missing.min(self.input.len())] {
+                    [] => self.poll_fill(cx).map(|filled| filled.and(Some(0))),
+                    bytes => sink.duplex.poll_write(cx, bytes).map(Result::ok),
+                };
+                match step {
+                    Poll::Ready(Some(count)) => missing -= self.input.drain(..count).len(),
+                    Poll::Ready(None) => return Poll::Ready(None),
+                    Poll::Pending if stops_at_answer => return sink.duplex.poll_readable(cx).map(|()| None),
+                    Poll::Pending => return Poll::Pending,
+                }
+            }
+            self.input.shrink_to_fit();
+            Poll::Ready(Some(()))
+        };
+        poll_fn(pass).await
     }
 
-    pub(crate) async fn write(&self, mut bytes: &[u8]) -> Option<()> {
+    pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Option<()> {
         while !bytes.is_empty() {
-            let send = |socket: &Arc<Socket>| Ok(rustix::net::send(socket, bytes, SendFlags::NOSIGNAL)?);
-            let count = poll_fn(|cx| self.socket.poll_write(cx, send)).await.ok()?;
+            let count = poll_fn(|cx| self.duplex.poll_write(cx, bytes)).await.ok()?;
             bytes = &bytes[count..];
         }
         Some(())
     }
 
     /// Waits until a read would not block.
-    pub(crate) async fn readable(&self) {
-        let peek = |socket: &Arc<Socket>| socket.peek(&mut [MaybeUninit::uninit()]);
-        // An error ends the wait too.
-        let _ = poll_fn(|cx| self.socket.poll_read(cx, peek)).await;
+    pub(crate) async fn readable(&mut self) {
+        poll_fn(|cx| self.duplex.poll_readable(cx)).await
     }
 
     /// Discards all input until the other end has closed its side. The result is always `None`.
@@ -101,28 +119,19 @@ impl Framed {
         }
     }
 
-    /// Whether the socket is open, and has nothing to read.
+    /// Whether the other end is open, and there is nothing to read.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.input.is_empty() && !self.has_event(PollFlags::IN)
-    }
-
-    /// Whether the other end has closed its side, even if some of its bytes are unread.
-    pub(crate) fn has_hung_up(&self) -> bool {
-        self.has_event(PollFlags::RDHUP)
-    }
-
-    fn has_event(&self, flags: PollFlags) -> bool {
-        rustix::event::poll(&mut [PollFd::new(self.socket.get_ref(), flags)], Some(&Timespec::default()))
-            == Ok(1)
+        self.input.is_empty() && self.duplex.is_quiet()
     }
 
     async fn fill(&mut self) -> Option<()> {
-        let mut read = |socket: &Arc<Socket>| {
-            let mut buffer = [0; READ_BYTES];
-            let count = socket.as_ref().read(&mut buffer)?;
-            self.input.extend_from_slice(&buffer[..count]);
-            Ok(count)
-        };
-        matches!(poll_fn(|cx| self.socket.poll_read(cx, &mut read)).await, Ok(1..)).then_some(())
+        poll_fn(|cx| self.poll_fill(cx)).await
+    }
+
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Option<()>> {
+        let mut buffer = [0; READ_BYTES];
+        let count = ready!(self.duplex.poll_read(cx, &mut buffer)).unwrap_or(0);
+        self.input.extend_from_slice(&buffer[..count]);
+        Poll::Ready((count > 0).then_some(()))
     }
 }

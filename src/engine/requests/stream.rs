@@ -16,12 +16,15 @@ use super::{BUSY, GONE, Mode, Request, RequestError, RequestHead, framed::Framed
 use crate::{
     base::{delay::Delay, mutex::Mutex},
     engine::{
-        api::{Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, internal::InternalRequest},
+        api::{
+            Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, duplex::Duplex,
+            internal::InternalRequest,
+        },
         settings::Service,
     },
 };
 
-/// Maximum number of kept streams. Each takes two file descriptors, and a window of the tunnels' memory.
+/// Maximum number of kept streams. Each takes a window of the tunnels' memory.
 const KEPT_STREAMS: usize = 64;
 
 /// Maximum number of peers with kept streams. A tunnel with a stream cannot give way to another one.
@@ -86,15 +89,22 @@ impl RequestStream {
 
     /// Begins to open a channel. A request can follow at once, and travels together with the opening.
     pub(crate) async fn open(peer: PeerId, service: &Service, handle: &Handle) -> Result<Self, RequestError> {
-        let (framed, socket) = Framed::pair().ok_or_else(|| not_handled(Reason::Busy))?;
+        let refused =
+            |why: Refusal| RequestError::NotHandled { reason: Reason::Denied, why: why.to_string() };
+        // A frontend of this node gets the other end itself, and may pass it on to a process.
+        let (framed, socket) = if peer == handle.who_am_i().await.map_err(refused)?.peer {
+            let pair = Framed::pair()
+                .and_then(|(ours, theirs)| Some((ours, Duplex::of_channel(theirs.into()).ok()?)));
+            pair.ok_or_else(|| not_handled(Reason::Busy))?
+        } else {
+            let [ours, theirs] = Duplex::pair();
+            (Framed::over(ours), theirs)
+        };
         let mut stream = Self::new(peer, service.clone(), framed, Arc::default());
         stream.failure.set_stage(Stage::Idle);
-        let socket = Arc::new(socket);
         let open = OpenChannel { peer, service: service.clone(), socket, greeting: String::new() };
         let failure = stream.failure.clone();
         let opening = handle.enqueue_internal(|answer| InternalRequest::OpenStream(open, failure, answer));
-        let refused =
-            |why: Refusal| RequestError::NotHandled { reason: Reason::Denied, why: why.to_string() };
         stream.opening = Some(opening.await.map_err(refused)?);
         Ok(stream)
     }
@@ -227,7 +237,7 @@ impl KeptStreams {
     pub(crate) fn has(&self, peer: PeerId, service: &Service) -> bool {
         let is_wanted = |stream: &RequestStream| stream.peer == peer && stream.service == *service;
         let mut streams = self.0.lock();
-        streams.retain(|stream| !is_wanted(stream) || !stream.framed.has_hung_up());
+        streams.retain(|stream| !is_wanted(stream) || !stream.framed.duplex.has_hung_up());
         streams.iter().any(is_wanted)
     }
 

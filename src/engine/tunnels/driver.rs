@@ -86,7 +86,7 @@ impl AcceptedSockets {
         if is_new {
             let mut sockets = self.0.lock();
             sockets.retain(|socket| socket.strong_count() > 0);
-            sockets.push(Arc::downgrade(endpoint.socket()));
+            sockets.extend(endpoint.socket().map(Arc::downgrade));
         }
         is_new
     }

@@ -1,9 +1,9 @@
 //! The local socket of a tunnel's channel. A *call* is a channel to a service that a frontend provides.
 //!
 //! At the initiator, which opens the channel, a frontend supplies the socket. At the responder, the socket is
-//! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. The
-//! driver polls a [`TunnelEnd`] to copy bytes between its socket and its [`Channel`]. `datagrams` does that
-//! for UDP, and `connecting` connects the socket to a port.
+//! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. For
+//! requests, a [`Duplex`] in memory takes the socket's place. The driver polls a [`TunnelEnd`] to copy bytes between
+//! its socket and its [`Channel`]. `datagrams` does that for UDP, and `connecting` connects the socket to a port.
 
 mod connecting;
 mod datagrams;
@@ -11,8 +11,7 @@ mod datagrams;
 pub(crate) mod fuzzing;
 
 use std::{
-    io::{self, Read},
-    net::Shutdown,
+    io,
     sync::Arc,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -32,11 +31,11 @@ use super::{
 use crate::{
     base::features,
     engine::{
-        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal, Stage},
+        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
         limits::TUNNEL_CALLS,
         settings::{Port, Service},
     },
-    net::transport::{Route, readiness::PolledSocket},
+    net::transport::Route,
 };
 
 /// Timeout for connecting to a device in a subnet. It is shorter than [`limits::TUNNEL_OPEN`], so that the
@@ -72,7 +71,7 @@ pub(super) struct PollResources<'a> {
 
 /// The socket of one channel, with the state of its copying.
 pub(super) struct TunnelEnd {
-    socket: PolledSocket,
+    local: Duplex,
     /// What the socket leads to. At the responder, a name has been replaced by the port that is used.
     pub(super) service: Service,
     /// At the initiator: where the answer goes to the frontend that opened the channel.
@@ -108,18 +107,18 @@ pub(super) struct TunnelEnd {
 impl TunnelEnd {
     /// Creates the initiator's end from a frontend's socket.
     pub(super) fn for_frontend(
-        open: OpenChannel,
+        open: OpenChannel<Duplex>,
         failure: Option<Arc<Failure>>,
         (reply, initiator): (Reply, Initiator),
         now: Instant,
-    ) -> io::Result<Self> {
-        Ok(TunnelEnd {
+    ) -> Self {
+        TunnelEnd {
             reply: Some(reply),
             initiator: Some(initiator),
             reports_break: open.greeting.is_empty() && failure.is_none(),
             greeting: Some(open.greeting),
-            ..Self::new(open.socket, open.service, failure, now)?
-        })
+            ..Self::with(open.socket, open.service, failure, now)
+        }
     }
 
     /// Creates the responder's end of a call, and hands the call to the frontend that serves it.
@@ -129,8 +128,12 @@ impl TunnelEnd {
         calls: Option<&dyn Calls>,
         now: Instant,
     ) -> Result<Self, Reason> {
+        let calls = receiver_of(calls, &service)?;
+        if let Some(ours) = calls.offer_in_memory(peer, &service) {
+            return Ok(Self::with(ours?, service, None, now));
+        }
         let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
-        let failure = offer_call(calls, Call { peer, service: service.clone(), socket })?;
+        let failure = calls.offer(Call { peer, service: service.clone(), socket })?;
         Self::new(Arc::new(ours), service, failure, now).map_err(|_| Reason::Busy)
     }
 
@@ -140,8 +143,12 @@ impl TunnelEnd {
         failure: Option<Arc<Failure>>,
         now: Instant,
     ) -> io::Result<Self> {
-        Ok(TunnelEnd {
-            socket: register(socket)?,
+        Ok(Self::with(Duplex::of_channel(socket)?, service, failure, now))
+    }
+
+    fn with(local: Duplex, service: Service, failure: Option<Arc<Failure>>, now: Instant) -> Self {
+        TunnelEnd {
+            local,
             service,
             reply: None,
             initiator: None,
@@ -156,11 +163,11 @@ impl TunnelEnd {
             is_for_device: false,
             flow: Flow::default(),
             last_active: now,
-        })
+        }
     }
 
-    pub(super) fn socket(&self) -> &Arc<Socket> {
-        self.socket.get_ref()
+    pub(super) fn socket(&self) -> Option<&Arc<Socket>> {
+        self.local.socket().map(|socket| socket.get_ref())
     }
 
     /// Returns when the channel times out unless something happens.
@@ -304,7 +311,6 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<bool, Reason> {
-        let socket = self.socket.get_ref();
         // Only the initiator has a `reply`, so `None` is the responder.
         match (&self.reply, channel.is_accepted) {
             (_, false) if channel.reset.is_some() => return Err(Reason::Lost),
@@ -315,7 +321,8 @@ impl TunnelEnd {
                 let _ = reply.try_send(Ok(Answer::Done));
                 // A client that waits for the greeting has read everything before it. So the socket has
                 // space, and a short write counts as a failure.
-                if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {
+                let send = |socket: &Arc<Socket>| socket.send(greeting.as_bytes()).ok();
+                if !greeting.is_empty() && self.socket().and_then(send) != Some(greeting.len()) {
                     return Err(Reason::Lost);
                 }
             }
@@ -334,7 +341,7 @@ impl TunnelEnd {
         let unread = channel.unread();
         let has_data = !unread.is_empty();
         if has_data {
-            let written = ready!(self.socket.poll_write(cx, |socket| socket.send(unread)));
+            let written = ready!(self.local.poll_write(cx, unread));
             self.has_write_failed |= written.is_err();
             self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
             channel.consume(written.unwrap_or(unread.len()), log);
@@ -342,9 +349,7 @@ impl TunnelEnd {
         // Shut down at once, because the channel may be removed after this poll.
         if channel.unread().is_empty() && channel.has_received_all && !self.is_shut_down {
             self.is_shut_down = true;
-            // If the socket has failed, the next read reports that.
-            let _ = self.socket.get_ref().set_linger(None);
-            let _ = self.socket.get_ref().shutdown(Shutdown::Write);
+            self.local.finish();
         }
         if has_data { Poll::Ready(()) } else { Poll::Pending }
     }
@@ -361,8 +366,7 @@ impl TunnelEnd {
         if sendable_bytes == 0 {
             return Poll::Pending;
         }
-        match ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut buffer[..sendable_bytes])))
-        {
+        match ready!(self.local.poll_read(cx, &mut buffer[..sendable_bytes])) {
             Ok(0) if self.is_reset => return Poll::Ready(Err(Reason::Lost)),
             Ok(0) => channel.finish(log),
             Ok(length) if self.failure.as_ref().is_none_or(|failure| failure.on_sending()) => {
@@ -374,24 +378,16 @@ impl TunnelEnd {
     }
 }
 
-/// Hands a call to its frontend. If a shared one has just ended, the caller learns that a successor may come.
-pub(super) fn offer_call(calls: Option<&dyn Calls>, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
-    let is_pooled = call.service.is_pooled();
+/// Returns the frontend if it takes a call now. If a shared one has just ended, the caller learns that a successor
+/// may come.
+pub(super) fn receiver_of<'a>(
+    calls: Option<&'a dyn Calls>,
+    service: &Service,
+) -> Result<&'a dyn Calls, Reason> {
+    let is_pooled = service.is_pooled();
     match calls {
-        Some(calls) if calls.is_open() && (!is_pooled || calls.takes_pooled_calls()) => calls.offer(call),
+        Some(calls) if calls.is_open() && (!is_pooled || calls.takes_pooled_calls()) => Ok(calls),
         Some(calls) if calls.is_shared() && calls.is_used() && !is_pooled => Err(Reason::Refused),
         _ => Err(Reason::Denied),
     }
-}
-
-/// Sets a socket's options, and registers it for polling.
-fn register(socket: Arc<Socket>) -> io::Result<PolledSocket> {
-    // Disable Nagle's algorithm: the program at the other end has already waited to fill its segments, if it
-    // wanted to. Only TCP sockets have this option.
-    let _ = socket.set_tcp_nodelay(true);
-    // With a linger time of 0, closing the socket resets it, even if the kernel closes it for a killed node.
-    // So the local program cannot mistake truncated data for all of it. `write` clears the option when the
-    // peer has finished.
-    let _ = socket.set_linger(Some(Duration::ZERO));
-    PolledSocket::new(socket)
 }

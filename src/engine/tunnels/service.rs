@@ -24,7 +24,7 @@ use socket2::{SockAddr, Socket};
 use super::{
     access_log::AccessLog,
     driver::{AcceptedSockets, Tunnel, TunnelInput},
-    endpoint::{Initiator, Reply, TunnelEnd, offer_call},
+    endpoint::{Initiator, Reply, TunnelEnd, receiver_of},
     forwards::Forwards,
     limits,
     link::{EXPRESS, PROTOCOL},
@@ -35,7 +35,7 @@ use super::{
 use crate::{
     base::{features, timeout::io_timeout},
     engine::{
-        api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage},
+        api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
         limits::TUNNEL_PLACES,
         room_members::RoomMembers,
         settings::{
@@ -255,7 +255,10 @@ impl Tunnels {
                 }
                 Wakeup::Tunnel(StreamEvent::Done(())) | Wakeup::Express(StreamEvent::Done(())) => {}
                 Wakeup::Forward(open, reply) => {
-                    self.open(open, None, &reply);
+                    match open.polled() {
+                        Ok(open) => self.open(open, None, &reply),
+                        Err(refusal) => _ = reply.try_send(Err(refusal)),
+                    }
                     smol::future::yield_now().await;
                 }
             }
@@ -326,24 +329,19 @@ impl Tunnels {
     }
 
     /// Opens a channel to a peer's service, for `TunnelCommand::Open`. The frontend is refused as busy if
-    /// the tunnels hold too much memory, or if the channel cannot be set up or passed to a tunnel.
-    pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
+    /// the tunnels hold too much memory, or if the channel cannot be passed to a tunnel.
+    pub(crate) fn open(&mut self, open: OpenChannel<Duplex>, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
         let service = open.service.clone();
         let has_memory = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES;
-        let mut is_begun = false;
-        if has_memory
-            && let Ok(endpoint) = TunnelEnd::for_frontend(
-                open,
-                failure.clone(),
-                (reply.clone(), self.initiator),
-                Instant::now(),
-            )
-        {
-            let is_initiator = true;
-            let input = TunnelInput::Open(service.clone(), Box::new(endpoint));
-            is_begun = self.send_to_tunnel(peer, is_initiator, input).is_some();
-        }
+        let endpoint =
+            TunnelEnd::for_frontend(open, failure.clone(), (reply.clone(), self.initiator), Instant::now());
+        let input = TunnelInput::Open(service.clone(), Box::new(endpoint));
+        let is_initiator = true;
+        let is_begun = has_memory
+            .then_some(input)
+            .and_then(|input| self.send_to_tunnel(peer, is_initiator, input))
+            .is_some();
         if !is_begun {
             if let Some(failure) = failure {
                 failure.on_refused(Reason::Busy);
@@ -356,19 +354,19 @@ impl Tunnels {
     /// Hands a channel to a frontend of this node that admits the node itself.
     pub(crate) fn open_local(
         &self,
-        open: OpenChannel,
+        open: OpenChannel<Duplex>,
         failure: &Failure,
         rooms: &dyn RoomMembers,
     ) -> Result<Answer, Refusal> {
         let OpenChannel { peer, service, socket, .. } = open;
         let offer = || {
             let permissions = Permissions(self.permissions(&peer, rooms));
-            let socket = socket.try_clone().map_err(|_| Reason::Busy)?;
+            let socket = socket.into_socket().ok_or(Reason::Busy)?;
             if !failure.set_stage(Stage::Local) {
                 return Err(Reason::Lost);
             }
             let calls = permissions.frontend(&service.clone().plain())?;
-            offer_call(calls, Call { peer, service: service.clone(), socket })
+            receiver_of(calls, &service)?.offer(Call { peer, service: service.clone(), socket })
         };
         let Err(reason) = offer() else { return Ok(Answer::Done) };
         failure.on_refused(reason);

@@ -138,7 +138,7 @@ async fn survey(devices: &mut [Candidate], service: &Service, kept_streams: &Kep
     fastrand::shuffle(devices);
     let new = devices.iter().filter(|device| !kept_streams.has(device.peer, service));
     for peer in Vec::from_iter(new.take(SURVEYED_DEVICES).map(|device| device.peer)) {
-        if let Ok(stream) = RequestStream::open(peer, service, handle).await
+        if let Ok(mut stream) = RequestStream::open(peer, service, handle).await
             && stream.framed.write(KEEP.as_bytes()).await.is_some()
         {
             kept_streams.add(stream);

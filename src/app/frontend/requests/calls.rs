@@ -3,7 +3,7 @@
 //! The node reads the requests of a kept stream itself, so each of them can go to another process, and the node can
 //! tell the caller for certain that a request was not handled.
 
-use std::{future::poll_fn, io::Read, pin::pin, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use async_channel::Receiver;
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -11,16 +11,15 @@ use smol::future::or;
 
 use super::{
     SMALL_BYTES,
-    workers::{Need, Shortage, Worker, Workers},
+    workers::{Incoming, Need, Shortage, Worker, Workers},
 };
 use crate::{
     app::frontend::jobs::dispatch::exchange::{CLAIM, Greeting, KEEP, KEPT, OFFER, OFFER_TIME},
     base::{features, timeout::timeout},
     engine::{
-        api::{Call, Handle},
+        api::Handle,
         requests::{BUSY, GONE, Mode, RequestHead, framed::Framed, parse_response},
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// How long a worker is held for a caller that has not begun its request.
@@ -34,12 +33,12 @@ struct Caller<'a> {
 }
 
 /// Serves all calls that arrive. It never completes.
-pub(super) async fn serve_all(workers: Arc<Workers>, calls: Receiver<(Call, Handle)>) {
+pub(super) async fn serve_all(workers: Arc<Workers>, calls: Receiver<Incoming>) {
     let mut calls = pin!(calls);
     let mut running = FuturesUnordered::new();
     poll_fn(|cx| {
-        while let Poll::Ready(Some((call, handle))) = calls.poll_next_unpin(cx) {
-            running.push(serve(&workers, call, handle));
+        while let Poll::Ready(Some(call)) = calls.poll_next_unpin(cx) {
+            running.push(serve(&workers, call));
         }
         while let Poll::Ready(Some(_)) = running.poll_next_unpin(cx) {}
         Poll::Pending
@@ -47,10 +46,10 @@ pub(super) async fn serve_all(workers: Arc<Workers>, calls: Receiver<(Call, Hand
     .await
 }
 
-async fn serve(workers: &Workers, Call { peer, service, socket }: Call, handle: Handle) -> Option<()> {
+async fn serve(workers: &Workers, Incoming { peer, service, duplex, handle }: Incoming) -> Option<()> {
     let is_pooled = service.is_pooled();
-    let need = Need { service: service.plain(), caller: peer, needs_lane: false };
-    let mut caller = Caller { workers, need, framed: Framed::new(PolledSocket::new(Arc::new(socket)).ok()?) };
+    let need = Need { service: service.plain(), caller: peer, needs_lane: duplex.socket().is_none() };
+    let mut caller = Caller { workers, need, framed: Framed::over(duplex) };
     let mut worker = if is_pooled {
         features::run_if(|| features::EXEC.is_built, caller.offer_worker(&handle)).await??
     } else {
@@ -58,9 +57,7 @@ async fn serve(workers: &Workers, Call { peer, service, socket }: Call, handle: 
         workers.reserve(&caller.need, may_wait).await.ok()
     };
     if let Some(worker) = worker.take_if(|worker| !worker.uses_lanes()) {
-        let socket = Arc::into_inner(caller.framed.socket.into_inner().ok()?)?;
-        socket.set_nonblocking(false).ok()?;
-        return worker.pass(peer, socket);
+        return worker.pass(peer, caller.framed.duplex.into_socket()?);
     }
     caller.need.needs_lane = true;
     let mut is_kept = is_pooled && worker.is_none();
@@ -94,8 +91,7 @@ impl Caller<'_> {
         }
         // Whatever follows a claim belongs to the worker.
         let mut first = [0];
-        let reading =
-            poll_fn(|cx| self.framed.socket.poll_read(cx, |socket| socket.as_ref().read(&mut first)));
+        let reading = poll_fn(|cx| self.framed.duplex.poll_read(cx, &mut first));
         timeout(OFFER_TIME, reading).await?.ok()?;
         if first == CLAIM.as_bytes() {
             return worker.map(Some);
@@ -120,12 +116,12 @@ impl Caller<'_> {
                 Err(shortage) => return self.decline(head, shortage).await,
             };
             // The caller may have given up while it waited.
-            if self.framed.has_hung_up() {
+            if self.framed.duplex.has_hung_up() {
                 return None;
             }
             // If the worker has ended, it has seen nothing of the request, and another one can have that.
-            if let Some(lane) = worker.take_lane()
-                && let Some(missing) = self.framed.pass_start(&lane_head, head.length, &lane).await
+            if let Some(mut lane) = worker.take_lane()
+                && let Some(missing) = self.framed.pass_start(&lane_head, head.length, &mut lane).await
             {
                 return self.pass_response(head.mode, missing, worker, lane).await;
             }
@@ -145,11 +141,8 @@ impl Caller<'_> {
         worker: Worker,
         mut lane: Framed,
     ) -> Option<()> {
-        let has_answered_early = async {
-            lane.readable().await;
-            None
-        };
-        let is_whole = or(self.framed.pass_rest(missing, &lane), has_answered_early).await.is_some();
+        let stops_at_answer = true;
+        let is_whole = self.framed.pass_rest(missing, &mut lane, stops_at_answer).await.is_some();
         let Some(line) = or(async { Some(lane.read_line().await) }, self.framed.closed()).await? else {
             worker.finish(None, true);
             return None;
@@ -160,8 +153,8 @@ impl Caller<'_> {
             Ok(length) => format!("{}{length}\n", if is_kept { "+" } else { "" }),
             Err(why) => format!("{}error {why}\n", if is_kept { "+" } else { "" }),
         };
-        let missing = lane.pass_start(&head, *length.as_ref().unwrap_or(&0), &self.framed).await?;
-        lane.pass_rest(missing, &self.framed).await?;
+        let missing = lane.pass_start(&head, *length.as_ref().unwrap_or(&0), &mut self.framed).await?;
+        lane.pass_rest(missing, &mut self.framed, !stops_at_answer).await?;
         let is_in_step = is_whole && (length.is_ok() || line.starts_with("error "));
         worker.finish(is_in_step.then_some(lane), length.is_err());
         is_kept.then_some(())

@@ -24,7 +24,7 @@ use crate::{
     app::frontend::passing,
     base::{delay::Delay, mutex::Mutex},
     engine::{
-        api::{Call, Calls, Failure, Handle, Reason, Refusal, internal::StreamService},
+        api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
         boards::failures::Failures,
         requests::framed::Framed,
         settings::{Grantee, Service, naming::Naming},
@@ -49,7 +49,15 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The processes at one control socket.
 pub(in crate::app::frontend) struct Workers {
     state: Mutex<State>,
-    calls: Sender<(Call, Handle)>,
+    calls: Sender<Incoming>,
+}
+
+/// A call that a peer has opened.
+pub(super) struct Incoming {
+    pub(super) peer: PeerId,
+    pub(super) service: Service,
+    pub(super) duplex: Duplex,
+    pub(super) handle: Handle,
 }
 
 #[derive(Default)]
@@ -113,7 +121,7 @@ pub(super) enum Shortage {
 
 impl Workers {
     /// Also returns the receiver of the calls that peers open.
-    pub(super) fn new() -> (Arc<Self>, Receiver<(Call, Handle)>) {
+    pub(super) fn new() -> (Arc<Self>, Receiver<Incoming>) {
         let (calls, receiver) = async_channel::bounded(TUNNEL_CHANNELS);
         (Arc::new(Workers { state: Mutex::default(), calls }), receiver)
     }
@@ -310,7 +318,23 @@ impl Calls for Process {
         true
     }
 
-    fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason> {
+    fn offer_in_memory(&self, peer: PeerId, service: &Service) -> Option<Result<Duplex, Reason>> {
+        let wants_socket = |other: &Arc<Process>| other.service == self.service && !other.uses_lanes;
+        if self.workers.state.lock().processes.iter().any(wants_socket) {
+            return None;
+        }
+        let [ours, theirs] = Duplex::pair();
+        Some(self.enqueue(peer, service.clone(), ours).map(|()| theirs))
+    }
+
+    fn offer(&self, Call { peer, service, socket }: Call) -> Result<Option<Arc<Failure>>, Reason> {
+        let socket = PolledSocket::new(Arc::new(socket)).map_err(|_| Reason::Busy)?;
+        self.enqueue(peer, service, Duplex::Socket(socket)).map(|()| None)
+    }
+}
+
+impl Process {
+    fn enqueue(&self, peer: PeerId, service: Service, duplex: Duplex) -> Result<(), Reason> {
         let is_waiting = |(service, sender): &&(Service, oneshot::Sender<()>)| {
             *service == self.service && !sender.is_canceled()
         };
@@ -318,7 +342,8 @@ impl Calls for Process {
         if waiting + self.workers.calls.len() >= TUNNEL_CHANNELS {
             return Err(Reason::Busy);
         }
-        self.workers.calls.try_send((call, self.handle.clone())).map(|()| None).map_err(|_| Reason::Busy)
+        let call = Incoming { peer, service, duplex, handle: self.handle.clone() };
+        self.workers.calls.try_send(call).map_err(|_| Reason::Busy)
     }
 }
 

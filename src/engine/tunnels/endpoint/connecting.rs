@@ -14,11 +14,11 @@ use std::{
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
-use super::{TunnelEnd, register};
+use super::TunnelEnd;
 use crate::{
     base::memory,
     engine::{
-        api::Reason,
+        api::{Reason, duplex::Duplex},
         ports,
         settings::{Port, Service},
     },
@@ -117,7 +117,8 @@ impl TunnelEnd {
 
     fn poll_own_socket(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Reason>> {
         loop {
-            match ready!(self.socket.poll_write(cx, |socket| check_connected(socket))) {
+            let Some(socket) = self.local.socket() else { return Poll::Ready(Ok(())) };
+            match ready!(socket.poll_write(cx, |socket| check_connected(socket))) {
                 Ok(_) => return Poll::Ready(Ok(())),
                 // A UDP socket is connected at once, so this happens only once.
                 Err(_) if !self.is_udp() && self.try_other_loopback() => {}
@@ -130,8 +131,10 @@ impl TunnelEnd {
     /// switched.
     pub(super) fn try_other_loopback(&mut self) -> bool {
         let Some(port) = self.other_loopback.take() else { return false };
-        let Ok(socket) = connect(&port).and_then(|socket| register(Arc::new(socket))) else { return false };
-        self.socket = socket;
+        let Ok(socket) = connect(&port).and_then(|socket| Duplex::of_channel(Arc::new(socket))) else {
+            return false;
+        };
+        self.local = socket;
         self.other_loopback = port.is_udp.then(|| on_other_loopback(&port));
         true
     }

@@ -63,7 +63,7 @@ pub(super) struct Flow {
 impl TunnelEnd {
     /// Returns the number of bytes in partial datagrams.
     pub(in crate::engine::tunnels) fn memory(&self) -> usize {
-        self.flow.partial_inbound.len() + self.flow.partial_outbound.len()
+        self.flow.partial_inbound.len() + self.flow.partial_outbound.len() + self.local.memory()
     }
 
     /// Handles a datagram that has arrived outside the stream. It may have overtaken the frame that accepts
@@ -123,15 +123,15 @@ impl TunnelEnd {
 
     /// Writes a datagram from the peer to the socket. On an error it is lost, which UDP allows.
     fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
-        let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
+        let sent = ready!(self.local.poll_write(cx, datagram));
         self.flow.is_answered = true;
         // On loopback, ICMP reports a closed port at once. The service may then listen on the same port of
         // the other loopback address (IPv4 or IPv6), so send the datagram there.
         if self.other_loopback.is_some()
-            && (sent.is_err() || !matches!(self.socket.get_ref().take_error(), Ok(None)))
+            && (sent.is_err() || !matches!(self.socket().map(|socket| socket.take_error()), Some(Ok(None))))
             && self.try_other_loopback()
         {
-            let _ = self.socket.get_ref().send(datagram);
+            let _ = self.local.poll_write(cx, datagram);
         }
         Poll::Ready(())
     }
@@ -144,6 +144,7 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
+        let socket = self.local.socket().ok_or(Reason::Lost)?;
         let sendable_bytes = channel.sendable_bytes(log);
         let flow = &mut self.flow;
         if sendable_bytes > 0 && !flow.partial_outbound.is_empty() {
@@ -157,7 +158,7 @@ impl TunnelEnd {
             // Drop the datagrams that have waited too long: reading one byte discards a whole datagram. A
             // socket holds a few hundred, so `PORT_SENDERS` (1024) serves only as a bound above that.
             for _ in 0..PORT_SENDERS {
-                if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
+                if socket.get_ref().as_ref().read(&mut [0]).is_err() {
                     break;
                 }
             }
@@ -175,7 +176,7 @@ impl TunnelEnd {
             (RecvFlags::empty(), &mut *resources.buffer)
         };
         let length =
-            match self.socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
+            match socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
                 Poll::Ready(Ok(length)) => length,
                 // ICMP has reported that nothing listens. That may change.
                 Poll::Ready(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
