@@ -87,6 +87,29 @@ fn processes_of_the_own_node_take_turns() {
 }
 
 #[test]
+fn ask_finds_the_own_node_by_its_nickname_and_its_errors_have_codes() {
+    let dev = Machine::developer(&[]);
+    let _server = serve(&dev, &dev.node.peer, "test ! -e failing && echo done");
+    assert_eq!(dev.run(&["nick", "desk"]).code, Some(0));
+    assert_prints(&dev.run(&["ask", "desk", "work"]), "done\n");
+    dev.node.dir.file("failing", "", 0o600);
+    let code = |name| Json::parse(&dev.run(&["ask", "--json", "desk", name]).stdout).text("error").to_owned();
+    assert_eq!([code("work"), code("rest")], ["service", "tunnel"]);
+}
+
+#[test]
+fn requests_and_responses_of_any_size_pass_a_kept_stream() {
+    let mut dev = Machine::developer(&[]);
+    let pi = dev.member("pi", &[]);
+    let _server = serve(&pi, &dev.node.peer, "cat");
+    let mut client = requester(&dev);
+    for length in [0, 1, 8191, 8192, 8193, 100_000, 999_999, 1 << 20, 1] {
+        let payload = String::from_iter(('a'..='w').cycle().take(length));
+        assert!(client.request(&peer_field(&pi), &payload) == Ok(payload), "{length} bytes");
+    }
+}
+
+#[test]
 fn a_request_goes_only_to_a_process_that_admits_its_caller() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);

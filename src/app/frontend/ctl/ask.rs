@@ -6,8 +6,10 @@ use std::{
     time::Duration,
 };
 
+use tinyjson::JsonValue;
+
 use super::{
-    CtlError,
+    CtlError, RefusedCommand,
     any::{self, Query},
     client::{ControlClient, ThrottlingWatch, limit_first_answer},
     connect,
@@ -40,6 +42,9 @@ use crate::{
 
 /// How long after the request's timeout the node has to report that. Afterwards, the node counts as hanging.
 const REPORT_TIME: Duration = Duration::from_secs(3);
+
+/// The codes of the errors after which a request may have been handled.
+const MAYBE_HANDLED: [&str; 3] = ["service", "outcome_unknown", "timeout"];
 
 /// The outcome of a request, and the device that it has gone to.
 struct Outcome {
@@ -104,7 +109,12 @@ fn read_request() -> io::Result<Vec<u8>> {
 fn in_json(response: &Result<Vec<u8>, CtlError>) -> String {
     match response {
         Ok(bytes) => json::payload(Object::event("ok"), bytes).line(),
-        Err(e) => json::error(None, None, "tunnel", &e.to_string()),
+        Err(error) => {
+            let answer =
+                if let CtlError::Refused(refusal) = error { refusal.answer() } else { JsonValue::Null };
+            let code = Some(answer.text("error")).filter(|code| MAYBE_HANDLED.contains(code));
+            json::error(None, None, code.unwrap_or("tunnel"), &error.to_string())
+        }
     }
 }
 
@@ -190,7 +200,7 @@ fn exchange(
                         .map(|()| response)
                         .map_err(|e| unknown_outcome(&e));
                 }
-                _ => return Err(CtlError::Failed(answer.text("message").into())),
+                _ => return Err(failure(answer.text("error"), answer.text("message").into())),
             }
         }
     });
@@ -198,5 +208,12 @@ fn exchange(
 }
 
 fn unknown_outcome(why: &dyn std::fmt::Display) -> CtlError {
-    CtlError::Failed(format!("the node has not answered ({why}); the request may have been handled"))
+    failure(
+        "outcome_unknown",
+        format!("the node has not answered ({why}); the request may have been handled"),
+    )
+}
+
+fn failure(code: &str, why: String) -> CtlError {
+    CtlError::Refused(RefusedCommand { line: Some(json::error(None, None, code, &why)), why })
 }
