@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: ${{ inputs.minutes }}
     container:
       # The budgets of cross/sizes are those of this compiler.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --shm-size 1g
       # podman's overlays cannot lie on the container's own.
       volumes: ['podman:/var/lib/containers']
@@ -39,7 +39,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       # It brings kubo, the interpreters of Home Assistant and zigbee2mqtt, and the tools that Debian lacks.
       - if: inputs.checks
         uses: mamba-org/setup-micromamba@v2

@@ -7,7 +7,7 @@ import subprocess
 from pylab.browser import Tab
 from pylab.checks import check
 
-AXE = "4.14.1"
+AXE = "4.14.2"
 FOUND = """
 return window.found.map(v => `${v.id}: ${v.nodes.map(n => n.target + ' ' + n.any.map(a => a.message)).join('; ')}`)
 """
