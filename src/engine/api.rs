@@ -52,7 +52,10 @@ pub(crate) mod walk;
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use async_channel::{Receiver, Sender};
@@ -116,6 +119,7 @@ pub(crate) struct Handle {
     /// Requests metrics. This is a separate channel, because metrics matter most while requests are blocked.
     snapshots: SnapshotSender,
     event_bus: EventBus,
+    changes: Arc<AtomicUsize>,
     /// The active faults. The list outlives the node.
     pub(crate) faults: FaultList,
     /// Whether the client is an operator, which may do less than the web page.
@@ -142,6 +146,8 @@ pub(crate) struct Inbox {
     pub stop: Receiver<()>,
     /// Receives the requests for metrics.
     pub snapshots: SnapshotReceiver,
+    /// See [`Handle::changes`].
+    pub changes: Arc<AtomicUsize>,
 }
 
 impl Handle {
@@ -150,13 +156,16 @@ impl Handle {
         let (requests, requests_in) = requests::queue(limits::SENDS);
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
-        let inbox = Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in };
+        let changes = Arc::<AtomicUsize>::default();
+        let inbox =
+            Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in, changes: changes.clone() };
         (
             Self {
                 requests,
                 stop,
                 snapshots,
                 event_bus,
+                changes,
                 faults: crate::base::fault_list(),
                 is_operator: false,
                 may_grant: false,
@@ -179,6 +188,12 @@ impl Handle {
     pub(crate) fn stop(&self) {
         // A full channel means that the node was stopped before.
         let _ = self.stop.try_send(());
+    }
+
+    /// Counts the events that may have changed the node's state. While the count stays the same, so does the peer that
+    /// a name means.
+    pub(crate) fn changes(&self) -> usize {
+        self.changes.load(Ordering::Relaxed)
     }
 
     /// Waits until the node has ended.

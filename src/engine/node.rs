@@ -51,7 +51,7 @@ mod timer;
 mod waiting;
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -355,6 +355,9 @@ impl Node {
             let began = Instant::now();
             self.read_clocks(began);
             let entered = event.as_ref().map_or(Account::Node, LoopEvent::account).enter();
+            if features::REQUESTS.is_built && !event.as_ref().is_some_and(LoopEvent::is_lookup) {
+                self.api.inbox.changes.fetch_add(1, Ordering::Relaxed);
+            }
             match event {
                 Some(event) => self.dispatch(event),
                 None if self.api.shutdown.may_begin(&self.api.event_bus) => break,

@@ -35,6 +35,9 @@ use crate::{
 /// device that holds a worker for it.
 const SMALL_BYTES: usize = 16 * 1024;
 
+/// The longest time for which a resolved name is reused, since a name can also expire.
+const NAME_TIME: Duration = Duration::from_millis(100);
+
 /// What the clients of one control socket share for requests.
 pub(super) struct Requests {
     pub(super) workers: Arc<Workers>,
@@ -61,6 +64,16 @@ impl Requests {
 struct Device {
     peer: PeerId,
     name: String,
+    /// The peer ID as text, which is slow to compute.
+    id: String,
+}
+
+/// The device of a client's latest request.
+struct Resolved {
+    device: Arc<Device>,
+    /// The value of [`Handle::changes`] before the name was resolved.
+    changes: usize,
+    at: Instant,
 }
 
 /// Why a client's request has no response.
@@ -68,7 +81,7 @@ enum Failed {
     /// The request is invalid, and the connection ends.
     Invalid(String),
     Refused(Refusal),
-    At(Box<Device>, RequestError),
+    At(Arc<Device>, RequestError),
 }
 
 impl From<Refusal> for Failed {
@@ -81,6 +94,7 @@ impl From<Refusal> for Failed {
 pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, handle: &Handle) -> Option<()> {
     let progress = socket.get_ref().clone();
     let mut client = Framed::new(socket);
+    let mut resolved = None;
     loop {
         let head = json::read(&client.read_line().await?).unwrap_or(JsonValue::Null);
         let limit = head.number("timeoutMs").map_or(LONGEST_WAIT, |ms| Duration::from_millis(ms as u64));
@@ -93,7 +107,8 @@ pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, han
                 }
                 let request = Request { payload: &client.read_payload(length).await?, deadline };
                 let on_chosen = |device: &Device| report_device(&head, device, &progress);
-                let sending = async { Some(send(&head, &request, &on_chosen, requests, handle).await) };
+                let sending =
+                    async { Some(send(&head, &request, &on_chosen, &mut resolved, requests, handle).await) };
                 or(sending, client.closed()).await?
             }
             Err(why) => Err(Failed::Invalid(why)),
@@ -116,26 +131,40 @@ async fn send(
     head: &JsonValue,
     request: &Request<'_>,
     on_chosen: &(dyn Fn(&Device) + Sync),
+    resolved: &mut Option<Resolved>,
     requests: &Requests,
     handle: &Handle,
-) -> Result<(Device, Vec<u8>), Failed> {
+) -> Result<(Arc<Device>, Vec<u8>), Failed> {
     let service = Service::named(head.text("service")).map_err(Failed::Invalid)?;
     if !head.has("peer") {
         let sending = any::send(head, request, on_chosen, requests, handle);
         let result = features::run_if(|| features::EXEC.is_built, sending).await;
         return result.unwrap_or(Err(Refusal::NotBuilt(features::EXEC.noun).into()));
     }
-    let name = head.text("peer").parse::<PeerName>().map_err(|why| Failed::Invalid(why.to_string()))?;
-    // A name can pass to another device at any time, so it is resolved for each request.
-    let peer = match handle.resolve(name).await {
-        Ok(peer) | Err(Refusal::Itself(peer)) => peer,
+    let device = resolve(head.text("peer"), resolved, handle).await?;
+    match request.send_to(device.peer, &service, &requests.kept_streams, handle).await {
+        Ok(response) => Ok((device, response)),
+        Err(error) => Err(Failed::At(device, error)),
+    }
+}
+
+/// Returns the device that a name means now. A name can pass to another device with any event of the node.
+async fn resolve(name: &str, latest: &mut Option<Resolved>, handle: &Handle) -> Result<Arc<Device>, Failed> {
+    let changes = handle.changes();
+    if let Some(latest) = latest
+        && latest.changes == changes
+        && latest.device.name == name
+        && latest.at.elapsed() < NAME_TIME
+    {
+        return Ok(latest.device.clone());
+    }
+    let parsed = name.parse::<PeerName>().map_err(|why| Failed::Invalid(why.to_string()))?;
+    let device = match handle.resolve(parsed).await {
+        Ok(peer) | Err(Refusal::Itself(peer)) => Device::new(peer, name.into()),
         Err(refusal) => return Err(refusal.into()),
     };
-    let device = Device { peer, name: head.text("peer").into() };
-    match request.send_to(peer, &service, &requests.kept_streams, handle).await {
-        Ok(response) => Ok((device, response)),
-        Err(error) => Err(Failed::At(Box::new(device), error)),
-    }
+    *latest = Some(Resolved { device: device.clone(), changes, at: Instant::now() });
+    Ok(device)
 }
 
 fn is_memory_exhausted() -> bool {
@@ -151,8 +180,12 @@ fn report_device(head: &JsonValue, device: &Device, client: &Arc<socket2::Socket
 }
 
 impl Device {
+    fn new(peer: PeerId, name: String) -> Arc<Self> {
+        Arc::new(Device { peer, name, id: peer.to_string() })
+    }
+
     fn describe(&self, object: Object) -> Object {
-        object.show("peerId", &self.peer).text("name", &self.name)
+        object.text("peerId", &self.id).text("name", &self.name)
     }
 }
 
@@ -175,7 +208,7 @@ impl Failed {
         let target = format!("'{service}' at {}: ", device.name);
         let why = error.to_string();
         // The refusal of a channel begins with the service and the peer's ID.
-        let own_words = why.strip_prefix(&format!("'{service}' at {}: ", device.peer)).unwrap_or(&why);
+        let own_words = why.strip_prefix(&format!("'{service}' at {}: ", device.id)).unwrap_or(&why);
         let line = json::error(Some("upgrade"), Some("0"), code, &(target + own_words));
         device.describe(Object::continued(line)).text("text", own_words).line()
     }

@@ -13,6 +13,7 @@ use std::{
 };
 
 use rustix::{
+    buffer::spare_capacity,
     event::{PollFd, PollFlags, Timespec},
     net::SendFlags,
 };
@@ -79,6 +80,26 @@ impl Duplex {
         match self {
             Duplex::Socket(socket) => socket.poll_read(cx, |socket| socket.as_ref().read(buffer)),
             Duplex::Memory(pipes) => pipes.input.poll(cx).map(|_| Ok(pipes.input.try_drain(buffer))),
+        }
+    }
+
+    /// Like [`Self::poll_read`], but fills the spare capacity of `bytes`, which needs no zeros first.
+    pub(crate) fn poll_append(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &mut Vec<u8>,
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Duplex::Socket(socket) => {
+                socket.poll_read(cx, |socket| Ok(rustix::io::read(socket, spare_capacity(bytes))?))
+            }
+            Duplex::Memory(pipes) => pipes.input.poll(cx).map(|_| {
+                let ready = pipes.input.peek_buf();
+                let count = ready.len().min(bytes.capacity() - bytes.len());
+                bytes.extend_from_slice(&ready[..count]);
+                pipes.input.consume(count);
+                Ok(count)
+            }),
         }
     }
 

@@ -25,7 +25,7 @@ use crate::{
         features::{self, Optional},
     },
     engine::{
-        api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
+        api::{self, Command, Queued, Request, SnapshotRequest, TunnelCommand, internal::InternalRequest},
         pairing::Pairing,
         paths::{self, Paths},
         peering,
@@ -88,6 +88,14 @@ impl LoopEvent {
             LoopEvent::Meeting(_) | LoopEvent::Service(_) | LoopEvent::Dht(_) => Account::Discovery,
             _ => Account::Node,
         }
+    }
+
+    /// Whether the event only asks which peer a name means.
+    pub(super) fn is_lookup(&self) -> bool {
+        matches!(
+            self,
+            LoopEvent::Request(Request { command: Command::Tunnel(TunnelCommand::Resolve(_)), .. })
+        )
     }
 }
 

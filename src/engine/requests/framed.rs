@@ -5,7 +5,7 @@
 use std::{
     future::poll_fn,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
 use socket2::{Domain, Socket, Type};
@@ -15,8 +15,11 @@ use crate::{engine::api::duplex::Duplex, net::transport::readiness::PolledSocket
 /// Maximum length of a head. It may be the text of an error, or name a service with its tags.
 const HEAD_BYTES: usize = 8 * 1024;
 
-/// Maximum size of one read, and so of the part of a payload that is held while it is passed on.
-const READ_BYTES: usize = 32 * 1024;
+/// The least space for one read. Most requests fit with their head, and an idle stream holds no more.
+const LEAST_READ_BYTES: usize = 1024;
+
+/// Maximum size of the part of a payload that is held while it is passed on.
+const PART_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Framed {
     pub(crate) duplex: Duplex,
@@ -54,7 +57,7 @@ impl Framed {
     }
 
     pub(crate) async fn read_payload(&mut self, length: usize) -> Option<Vec<u8>> {
-        self.input.reserve_exact(length.saturating_sub(self.input.len()));
+        self.input.reserve_exact((length + LEAST_READ_BYTES).saturating_sub(self.input.len()));
         while self.input.len() < length {
             self.fill().await?;
         }
@@ -79,6 +82,7 @@ impl Framed {
         sink: &mut Framed,
         stops_at_answer: bool,
     ) -> Option<()> {
+        self.input.reserve_exact(missing.min(PART_BYTES));
         let pass = |cx: &mut Context<'_>| {
             while missing > 0 {
                 let step = match &self.input[..missing.min(self.input.len())] {
@@ -92,7 +96,7 @@ impl Framed {
                     Poll::Pending => return Poll::Pending,
                 }
             }
-            self.input.shrink_to_fit();
+            self.input.shrink_to(LEAST_READ_BYTES);
             Poll::Ready(Some(()))
         };
         poll_fn(pass).await
@@ -129,9 +133,7 @@ impl Framed {
     }
 
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Option<()>> {
-        let mut buffer = [0; READ_BYTES];
-        let count = ready!(self.duplex.poll_read(cx, &mut buffer)).unwrap_or(0);
-        self.input.extend_from_slice(&buffer[..count]);
-        Poll::Ready((count > 0).then_some(()))
+        self.input.reserve(LEAST_READ_BYTES);
+        self.duplex.poll_append(cx, &mut self.input).map(|read| matches!(read, Ok(1..)).then_some(()))
     }
 }

@@ -98,6 +98,25 @@ fn ask_finds_the_own_node_by_its_nickname_and_its_errors_have_codes() {
 }
 
 #[test]
+fn a_name_that_was_just_used_is_not_reused_after_a_change() {
+    let mut dev = Machine::developer(&[]);
+    let pi = dev.member("pi", &[]);
+    let _server = serve(&pi, &dev.node.peer, "echo pi");
+    let mut client = requester(&dev);
+    let mut commands = Upgraded(BufReader::new(UnixStream::connect(dev.control()).expect("connects")));
+    let mut rename = |from: &str, to: &str| {
+        commands.write(&format!(
+            "{{\"cmd\":\"rename\",\"room\":\"lab\",\"nick\":\"{from}\",\"name\":\"{to}\"}}\n"
+        ));
+        while Json::parse(&commands.line()).text("event") != "ok" {}
+    };
+    rename("pi", "garage");
+    assert_eq!(client.request(",\"peer\":\"garage\"", "").as_deref(), Ok("pi"));
+    rename("garage", "shed");
+    assert!(client.request(",\"peer\":\"garage\"", "").is_err());
+}
+
+#[test]
 fn requests_and_responses_of_any_size_pass_a_kept_stream() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);

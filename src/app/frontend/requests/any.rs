@@ -4,7 +4,10 @@
 //! So while requests keep coming, the node keeps a stream to each device that serves the name, and gives them a
 //! request in turn. A device without an idle worker declines it, and then there is a search.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::FutureExt;
 use tinyjson::JsonValue;
@@ -67,7 +70,7 @@ pub(super) async fn send(
     on_chosen: &(dyn Fn(&Device) + Sync),
     Requests { kept_streams, rotation, .. }: &Requests,
     handle: &Handle,
-) -> Result<(Device, Vec<u8>), Failed> {
+) -> Result<(Arc<Device>, Vec<u8>), Failed> {
     let wish = Wish::of_request(head, request.time_left()).map_err(Failed::Invalid)?;
     let mut kept = None;
     if request.payload.len() <= SMALL_BYTES {
@@ -81,7 +84,7 @@ pub(super) async fn send(
             Some(kept) => kept,
             None => search::claim_worker(&wish, request, handle).await?,
         };
-        let device = Device { peer: stream.peer, name };
+        let device = Device::new(stream.peer, name);
         on_chosen(&device);
         handle.report_board_event(BoardEvent::WorkGiven(wish.service.clone(), device.peer)).await;
         let result = stream.exchange(request, mode, kept_streams, handle).await;
@@ -97,7 +100,7 @@ pub(super) async fn send(
         }
         return match result {
             Ok(response) => Ok((device, response)),
-            Err(error) => Err(Failed::At(Box::new(device), error)),
+            Err(error) => Err(Failed::At(device, error)),
         };
     }
 }

@@ -29,6 +29,8 @@ const HEAD_TIME: Duration = Duration::from_secs(30);
 struct Caller<'a> {
     workers: &'a Workers,
     need: Need,
+    /// The peer ID as text, which is slow to compute.
+    id: String,
     framed: Framed,
 }
 
@@ -49,7 +51,7 @@ pub(super) async fn serve_all(workers: Arc<Workers>, calls: Receiver<Incoming>) 
 async fn serve(workers: &Workers, Incoming { peer, service, duplex, handle }: Incoming) -> Option<()> {
     let is_pooled = service.is_pooled();
     let need = Need { service: service.plain(), caller: peer, needs_lane: duplex.socket().is_none() };
-    let mut caller = Caller { workers, need, framed: Framed::over(duplex) };
+    let mut caller = Caller { workers, need, id: peer.to_string(), framed: Framed::over(duplex) };
     let mut worker = if is_pooled {
         features::run_if(|| features::EXEC.is_built, caller.offer_worker(&handle)).await??
     } else {
@@ -105,7 +107,7 @@ impl Caller<'_> {
 
     /// Passes a request to a worker, and its response back. `reserved` is tried first.
     async fn answer(&mut self, head: RequestHead, mut reserved: Option<Worker>) -> Option<()> {
-        let lane_head = format!("{} {}\n", self.need.caller, head.length);
+        let lane_head = format!("{} {}\n", self.id, head.length);
         loop {
             let found = match reserved.take() {
                 Some(worker) => Ok(worker),
