@@ -70,6 +70,7 @@ macro_rules! with_scripts {
         &[
             ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
             ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
+            ("/devices.css", "text/css; charset=utf-8", include_compact!("web/page/devices.css")),
             ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
             ("/icon.png", "image/png", include_bytes!("web/page/icon.png")),
             ("/node.webmanifest", "application/manifest+json", manifest!("/", "warren node")),

@@ -1,8 +1,9 @@
 // The table of devices, with their last values. Only the node's page has this part.
-import { $, batched, button, drawing, el, fillElement, press, reveal, sentence, write } from "./dom.js";
+import { $, batched, button, drawing, el, fillElement, iconButton, press, reveal, sentence, write } from "./dom.js";
 import { short, visible } from "./names.js";
 import { openPerson } from "./people.js";
 import { loadOlder, loadRoom, needsOlder, valuesOf } from "./readings.js";
+import { view } from "./rooms.js";
 import { app, ask, on, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -222,7 +223,23 @@ function showFrom(index) {
   loadValues();
 }
 
-for (const head of $("device-heads").cells) {
+const HEADS = { name: "Name", status: "Status", path: "Path", version: "Version", backlog: "Backlog", faults: "Faults", values: "Last values" };
+const back = iconButton("back", () => view("rooms"), "Rooms");
+back.classList.add("back");
+$("devices").append(
+  el("div.head", back, el("div.lines", el("h2", { id: "h-devices" }, "Devices"), el("span.soft", { id: "device-sum" }))),
+  el("div.row", { id: "device-tools" }, el("input", {
+    id: "device-filter", type: "search", ariaLabel: "Filter the devices", placeholder: "Filter", autocomplete: "off", autocapitalize: "off", spellcheck: false,
+  })),
+  el("p.warning", { id: "devices-error", role: "alert" }),
+  el("div.body", { id: "device-list" },
+    el("table", { ariaLabel: "Devices" }, el("thead", el("tr", { id: "device-heads" })), el("tbody", { id: "device-rows" }))),
+  el("div.row", { id: "device-pages" }, el("p.soft.lines", { id: "device-range", role: "status" }),
+    el("button", { id: "devices-back", hidden: true }, "Previous"), el("button", { id: "devices-on", hidden: true }, "Next")),
+);
+for (const [column, title] of Object.entries(HEADS)) {
+  const head = $("device-heads").appendChild(el("th", el("button", title)));
+  head.dataset.column = column;
   head.firstChild.onclick = () => {
     const { column } = head.dataset;
     order.isDescending = column === order.column ? !order.isDescending : DESCENDING_FIRST.includes(column);
