@@ -1,6 +1,7 @@
 // The life of the page: what the browser keeps, which tab is the peer, and when it rests.
 import { start } from "../../src/app/frontend/web/page/app.js";
 import { sentence } from "../../src/app/frontend/web/page/dom.js";
+import { forgetHash, place } from "../../src/app/frontend/web/page/place.js";
 import { findInvitation } from "../../src/app/frontend/web/page/privacy.js";
 import { ensure, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
@@ -76,11 +77,11 @@ function setAside(isYes) {
 function offerLink() {
   const line = findInvitation(location.hash.slice(1)) ?? location.hash.slice(1);
   // A site that frames the page could steer the click.
-  if (!isInvitation(line) || top !== self) return;
+  if (!isInvitation(line) || top !== self) return forgetHash();
   isNew = false;
   // Until the user has answered, a reload must bring the invitation back.
   const onEnd = (room) => {
-    history.replaceState(null, "", location.pathname);
+    forgetHash();
     if (room) backend.emit({ event: "show", room });
   };
   try {
@@ -130,7 +131,7 @@ start(backend);
 const mark = hex(hash(JSON.stringify(config))), isRevisit = accepted.includes(mark);
 // 0.2 kept the room in sight with its state.
 const named = isRevisit ? readInvitation(config.invitation).name : saved?.current;
-if (client.rooms.has(named)) backend.emit({ event: "show", room: named });
+if (client.rooms.has(named) && !place.room) backend.emit({ event: "show", room: named });
 if (!isRevisit && config.invitation && backend.enter(config.invitation)) accepted.push(mark);
 // A file that was opened before names older certificates than the address book.
 if (!isRevisit || !client.swarm.book.size) site.learn(config.addrs ?? []);

@@ -88,7 +88,7 @@ macro_rules! with_scripts {
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
     "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "devices" "dom" "files" "invite" "log"
     "meeting" "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people"
-    "photo" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
+    "photo" "place" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
 );
 
 /// The subprotocol of the page's WebSocket. The page offers the token as a second subprotocol, `token.HEX`,

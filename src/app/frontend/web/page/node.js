@@ -7,6 +7,7 @@ import "./search.js";
 import { readParts, writeParts } from "./bytes.js";
 import { $, complain, stored, submit } from "./dom.js";
 import { sendFile } from "./files.js";
+import { forgetHash, hasForeignHash } from "./place.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -33,9 +34,13 @@ const asks = new Map();
 function takeToken(text) {
   const found = /[0-9a-f]{40}/i.exec(text)?.[0];
   token = stored("token", found) || found || token;
-  // Keeps the token off the screen and out of bookmarks.
-  if (found) history.replaceState(null, "", location.pathname);
   return found;
+}
+
+function takeHash() {
+  if (!hasForeignHash()) return;
+  takeToken(location.hash);
+  forgetHash();
 }
 
 const withToken = () => ({ headers: { authorization: "Bearer " + token } });
@@ -144,9 +149,9 @@ submit("ask", "token", (text) => {
   open();
 });
 addEventListener("hashchange", () => {
-  takeToken(location.hash);
+  takeHash();
   if (!socket) open();
 });
 addEventListener("online", () => socket || open());
-takeToken(location.hash);
+takeHash();
 open();

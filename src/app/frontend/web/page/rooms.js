@@ -1,7 +1,8 @@
 // The list of rooms, the head of the one in sight, and which part of the page is shown.
 import { $, button, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
-import { summary } from "./messages.js";
+import { summary, talkWith } from "./messages.js";
 import { avatar, label, leavesOnline, short, titleOf, withKind } from "./names.js";
+import { go, place } from "./place.js";
 import { lookAlikeWarning } from "./privacy.js";
 import { app, can, emit, look, on, rooms } from "./state.js";
 
@@ -10,18 +11,25 @@ import { app, can, emit, look, on, rooms } from "./state.js";
 /** Ms after a node's start until an empty room gets advice. */
 const ALONE = 15_000;
 
+let hasLooked = false;
+
 /**
  * Shows a part of the page. A wide window shows the rooms and the members beside the conversation.
  * @param {string} name
+ * @param {string} [detail] What the view opens. It finds that in `place.detail` at each event `view`, also after Back or a reload.
  */
-export function view(name) {
-  document.body.dataset.view = name;
-  for (const tab of $("views").children) tab.ariaCurrent = tab.dataset.to === name ? "true" : null;
-  emit("view");
+export const view = (name, detail = "") => go({ view: name, detail });
+
+/** What is a view of its own in a narrow window stands beside the conversation in a wide one. */
+function fitView() {
+  if (/rooms|side/.test(place.view) && $("log").clientHeight) go({ view: "talk" }, true);
 }
 
-/** @param {string} [name] */
-function show(name = "") {
+/** On a touch screen the keyboard would cover the conversation. */
+const focusField = () => matchMedia("(pointer: coarse)").matches || $("text").focus();
+
+/** @param {string} name */
+function show(name) {
   const before = app.room;
   app.room = rooms.get(name);
   if (app.room === before) return;
@@ -33,13 +41,12 @@ function show(name = "") {
 }
 
 /**
- * Shows a room, ready to type. On a touch screen the keyboard would cover it.
+ * Shows a room, ready to type.
  * @param {string} name
  */
 export function enter(name) {
-  view("talk");
-  show(name);
-  if (!matchMedia("(pointer: coarse)").matches) $("text").focus();
+  go({ view: "talk", detail: "", room: name }, !app.room && place.view === "talk");
+  focusField();
 }
 
 /** @param {Room} room */
@@ -95,23 +102,38 @@ for (const node of document.querySelectorAll("button")) {
   const { to } = node.dataset;
   if (to) node.onclick = () => view(to);
 }
-// What was a view of its own in a narrow window may now stand beside the conversation.
-addEventListener("resize", () => {
-  if (/rooms|side/.test(document.body.dataset.view || "") && $("log").clientHeight) view("talk");
-});
+addEventListener("resize", fitView);
+// Following the link would add an entry to the history.
+Object(document.querySelector(".skip")).onclick = (/** @type {Event} */ event) => {
+  event.preventDefault();
+  $("text").focus();
+};
 press("notify", () => Notification.requestPermission().then(look));
 on("show", async ({ room }) => {
   await look();
   enter(room);
 });
+on("place", () => {
+  // The user may have left the room of an earlier entry.
+  if (!rooms.has(place.room) && app.room && rooms.has(app.room.name)) return go({ room: app.room.name }, true);
+  document.body.dataset.view = place.view;
+  for (const tab of $("views").children) tab.ariaCurrent = tab.dataset.to === place.view ? "true" : null;
+  emit("view");
+  show(place.room);
+  fitView();
+});
 on("looked", () => {
   if (app.room && rooms.get(app.room.name) === app.room) return;
   const isFirst = !app.room;
+  if (isFirst && place.room.startsWith("@ ")) talkWith({ peerId: place.room.slice(2) });
   // Where the node does not default to the lobby, only the user opens it.
   const lobby = app.me.needsRoom && app.me.rooms[0];
-  const name = [stored("room " + app.backend.kind), ...rooms.keys()].find((name) => name !== lobby && rooms.has(name || "")) || "";
-  if (isFirst && name && document.activeElement === document.body && $("log").clientHeight) enter(name);
-  else show(name);
+  const others = [stored("room " + app.backend.kind), ...rooms.keys()].filter((name) => name !== lobby);
+  const room = [place.room, ...others].find((name) => rooms.has(name || "")) || "";
+  if (isFirst && !room && hasLooked) return;
+  hasLooked = true;
+  go({ room }, true);
+  if (isFirst && room && document.activeElement === document.body) focusField();
 });
 on("draw", () => {
   drawList();

@@ -51,7 +51,7 @@ const handlers = new Map();
 
 /**
  * Listens to events of the back end, or of the interface: `looked` after `look`, `draw` when rooms or members have
- * changed, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
+ * changed, `place` when the user moves, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
  * The parts that only a node's page has also get `person`, `invited`, `pairing_begun`, `recovery_code` and `readings`.
  * @param {string} names
  * @param {(event: Fields) => unknown} handler
