@@ -14,7 +14,8 @@ use crate::{
         space::BrokerStorage,
     },
     engine::api::{
-        Answer, Command, EventReader, Handle, Refusal, Start, internal::Retained, typed::Joined, walk::Walk,
+        Answer, Command, EventReader, Handle, Refusal, SendMode, Start, internal::Retained, typed::Joined,
+        walk::Walk,
     },
 };
 
@@ -40,9 +41,9 @@ impl RoomClient {
 
     /// Sends a message in two steps. The outer future resolves once the command is queued, so that the caller can
     /// queue the next one. It yields the future of the answer.
-    pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
+    pub(crate) fn enqueue(&self, content: Content, mode: SendMode) -> Boxed<Result<Reply, Refusal>> {
         let node = self.node.clone();
-        let command = Command::Send { room: Some(self.room.clone()), content };
+        let command = mode.apply(Command::Send { room: Some(self.room.clone()), content });
         Box::pin(async move {
             let answer = node.enqueue(command).await?;
             Ok(Box::pin(async move { answer.recv().await.unwrap_or(Err(Refusal::Ended)) }) as Reply)

@@ -14,6 +14,7 @@ mod leaves;
 mod message_expiry;
 mod mqtt_backlog;
 mod mqtt_leaves;
+mod mqtt_syncs;
 mod numbered;
 mod paired_router;
 mod paths;

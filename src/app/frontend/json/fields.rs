@@ -253,6 +253,7 @@ impl Fields {
             is_chained: false,
             is_brief: false,
             is_impatient: self.flag("impatient")?,
+            skips_sync: false,
             reply: None,
             uses_outbox: self.flag("outbox")?,
         })

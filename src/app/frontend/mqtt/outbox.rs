@@ -50,6 +50,8 @@ struct Batch {
     /// The number of records that [`Outbox::push`] has added.
     count: usize,
     is_retained: bool,
+    /// Whether a message has QoS 1 or 2.
+    is_acknowledged: bool,
     /// Whether more records may be added.
     is_open: bool,
     /// A large payload, which the node stores separately from its message. It is held so that the node does
@@ -106,6 +108,7 @@ impl Outbox {
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
             batch.count += 1;
+            batch.is_acknowledged |= value.qos > 0;
             self.bytes += value.size();
         }
     }
@@ -167,6 +170,13 @@ impl Outbox {
         Some(data)
     }
 
+    /// Whether the envelope that [`Self::next`] has returned last need not be synced at once. Readings with QoS 0 then
+    /// share one sync a second, which spares the flash.
+    pub(super) fn may_skip_sync(&self) -> bool {
+        let given = self.batches[..self.unanswered_batches].last();
+        given.is_some_and(|batch| !batch.is_acknowledged && !batch.is_retained && batch.payload.is_none())
+    }
+
     /// Removes the first envelope, which the room has stored.
     pub(super) fn on_stored(&mut self, now: Uptime) {
         self.linger_deadline = self.may_linger.then_some(Uptime(now.0 + 1));
@@ -210,6 +220,7 @@ impl Outbox {
         let Some(first) = messages.first() else { return };
         let mut batch = Batch {
             is_retained: first.is_retained,
+            is_acknowledged: true,
             commit: Some(0),
             position_before_crash: Some(position_before_crash),
             ..Batch::default()

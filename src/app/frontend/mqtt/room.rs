@@ -29,7 +29,7 @@ use crate::{
         },
     },
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start, log_page::LogPage},
+    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, SendMode, Start, log_page::LogPage},
 };
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
@@ -295,7 +295,8 @@ impl RoomLink {
                 && self.may_send_command(broker)
             {
                 let next = broker.outbox.next(broker.commits.latest_released());
-                self.enqueuing = next.map(|data| self.client.enqueue(Content::Data(data)));
+                let mode = SendMode { skips_sync: broker.outbox.may_skip_sync(), ..SendMode::default() };
+                self.enqueuing = next.map(|data| self.client.enqueue(Content::Data(data), mode));
             }
             let Some(Poll::Ready(answer)) =
                 self.enqueuing.as_mut().map(|enqueuing| enqueuing.as_mut().poll(cx))

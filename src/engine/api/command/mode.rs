@@ -18,6 +18,8 @@ pub(crate) struct SendMode {
     /// Whether the node skips waiting for a peer that has just disconnected, because the client retries until
     /// its own deadline.
     pub(crate) is_impatient: bool,
+    /// Whether the answer does not wait for the disk, because nobody gets an acknowledgement.
+    pub(crate) skips_sync: bool,
     /// The message to which these messages reply.
     pub(crate) reply: Option<MessageRef>,
     /// Whether the messages wait in the node's outbox until another member has them. This is for text that a

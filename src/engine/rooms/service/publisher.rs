@@ -120,6 +120,7 @@ pub(super) struct OpenBatch {
     pub(super) is_queued: bool,
     /// Whether the messages fail at once instead of waiting for a peer that is expected back.
     pub(super) is_impatient: bool,
+    pub(super) skips_sync: bool,
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
     /// Whether the batch holds the message that the outbox is sending.

@@ -173,6 +173,7 @@ impl Sending {
             room,
             client,
             is_impatient: mode.is_impatient,
+            skips_sync: mode.skips_sync,
             is_brief: mode.is_brief,
             is_from_outbox: false,
             began: shared.clocks.now(),
@@ -546,10 +547,11 @@ impl Sending {
 fn answer_sent_messages(batch: &mut OpenBatch, count: usize, envelope: MessageId, shared: &mut Shared) {
     for (index, (_, answer)) in batch.messages.drain(..count).enumerate() {
         let id = id_in_batch(envelope, index);
-        if answer.is_some() {
-            shared.log.answer_sent(answer, Ok(Answer::Sent { room: batch.room.clone(), id }), &shared.clocks);
-        } else {
-            batch.ids.push(id);
+        let sent = || Ok(Answer::Sent { room: batch.room.clone(), id });
+        match answer {
+            Some(answer) if batch.skips_sync => reply(&answer, sent()),
+            Some(_) => shared.log.answer_sent(answer, sent(), &shared.clocks),
+            None => batch.ids.push(id),
         }
     }
 }

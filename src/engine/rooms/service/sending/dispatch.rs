@@ -289,6 +289,7 @@ impl Sending {
             client: message.client.unwrap_or(NO_CLIENT),
             is_queued: true,
             is_impatient: false,
+            skips_sync: false,
             is_brief: false,
             is_from_outbox: true,
             messages: [(message.content.clone(), None)].into(),
