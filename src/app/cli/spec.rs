@@ -189,7 +189,7 @@ impl Spec {
     }
 
     /// Returns the name on the command line, without the leading dashes.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.field.replace('_', "-")
     }
 

@@ -68,7 +68,7 @@ fn take_options(row: &Row, mut command_json: Object, rest: &str) -> Result<(Obje
     let mut words = rest.split_whitespace();
     let mut other_words = Vec::new();
     while let Some(word) = words.next() {
-        if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(option.field)) {
+        if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(&option.name())) {
             let value = if option.is_switch() { None } else { words.next() };
             command_json = super::add_argument(command_json, option, value.unwrap_or_default())?;
         } else {

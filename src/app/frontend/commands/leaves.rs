@@ -22,12 +22,14 @@ use crate::{
 };
 
 pub(super) const KEEP_INVITATION: Spec =
-    switch("keep_invitation", "leave the invitation of a leaf open").json_field("keepInvitation");
+    switch("keep_invitation", "leave the invitation of a leaf open").json_field("keepInvitation").in_chat();
 
 pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
         option("room", "name", "name of the room (default: the one in which it waits)").json_field("room"),
-        switch("force", "replace a leaf of the same name although it is online").json_field("force"),
+        switch("force", "replace a leaf of the same name although it is online")
+            .json_field("force")
+            .in_chat(),
         YES,
         operand("peer", "name or peer ID of the device").json_field("nick"),
     ])
@@ -36,7 +38,8 @@ pub(super) const APPROVE: Row = command("approve", approve)
         Group::Rooms,
         "approve",
         "Admit a device that waits at this hub. It replaces a leaf of the same name.",
-    );
+    )
+    .chat("approve", "admit a device that waits at this hub");
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .takes(&[
