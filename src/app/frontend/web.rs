@@ -86,6 +86,7 @@ macro_rules! with_scripts {
 
 /// The page's files: path, media type, content.
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
+    "device-actions" "device-table" "device-view" "fleet" "plot" "series"
     "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "devices" "dom" "files" "invite" "log"
     "meeting" "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people"
     "photo" "place" "privacy" "readings" "revise" "rooms" "search" "state" "worker"

@@ -1,210 +1,225 @@
-"""The table of devices on the node's page, at a hub with five leaves."""
+"""The table of devices on the node's page, at a hub with five leaves and with a thousand."""
 
-import contextlib
 import json
 import math
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from fleet_day import day
+from fleet_page import MARKUP, ROOM, Devices, Plant
 from pylab.browser import Tab
 from pylab.checks import check, until
+from pylab.nodes import Json
 from stage import Local
 
-ROOM = "plant"
 LEAVES = ["attic", "cellar", "pump2", "pump10", "shed"]
-MARKUP = "<img src=x onerror=window.pwned=1>"
 # The page first reads the latest 1,000 messages, and these push the shed's readings out of them.
 BATCHES, BATCH_LINES = 3, 400
-LOOKS = {"desktop": (1280, 800, False, False), "phone": (390, 844, True, True)}
-
-ROWS = """return [...document.querySelectorAll("#device-rows tr")].map((row) => ({
-  name: row.querySelector("bdi").textContent,
-  about: row.querySelector("th .soft").textContent,
-  ...Object.fromEntries([...row.querySelectorAll("td")].map((cell) => [cell.className, cell.textContent])),
-  values: Object.fromEntries([...row.querySelectorAll(".reading")]
-    .map(({ children: [name, text] }) => [name.textContent, text.textContent])),
-  plots: row.querySelectorAll(".plot").length,
-}))"""
-# The page asks for the devices when it comes into sight, and otherwise only every 5 s.
-REFRESH = "document.dispatchEvent(new Event('visibilitychange'))"
-SET = """const field = document.querySelector(arguments[0]);
-field.value = arguments[1];
-field.dispatchEvent(new Event("input"))"""
-# From now on, the answer to `devices` is the given list.
-ANSWER_WITH = """const [devices] = arguments, { send } = WebSocket.prototype;
-WebSocket.prototype.send = function (line) {
-  const { cmd, id } = JSON.parse(line);
-  if (cmd != "devices") return send.call(this, line);
-  this.dispatchEvent(new MessageEvent("message", { data: JSON.stringify({ event: "ok", cmd, id, devices }) }));
-}"""
+MINUTE = 60_000
 
 
-def names(tab):
-    return [row["name"] for row in tab.run(ROWS)]
-
-
-def row_of(tab, name):
-    return next((row for row in tab.run(ROWS) if row["name"] == name), {})
-
-
-def shows_values(tab, name, values):
-    until(f"the values {values} of {name}", lambda: row_of(tab, name).get("values") == values)
-
-
-def publish(leaf, subject, text, **options):
-    leaf.ok("send", room=ROOM, subject=f"{leaf.name}/{subject}", text=text, queue=True, **options)
-
-
-def arrives(hub, leaf, subject, text):
-    hub.event("data", device=leaf.name, subject=f"{leaf.name}/{subject}", text=text)
-
-
-def take_readings(hub, leaves):
+def take_readings(plant: Plant, leaves: list[Local]) -> None:
+    """No value gets the six separate readings that would make it regular, so none can become late."""
     attic, cellar, pump2, pump10, shed = leaves
     for text in ["7.5", "7.25", "6"]:
-        publish(shed, "temp", text)
-        arrives(hub, shed, "temp", text)
+        plant.publish(shed, "temp", text)
     shed.stop()
-    publish(attic, "firmware", "2.1", retain=True)
-    publish(attic, "window", "open")
-    arrives(hub, attic, "window", "open")
+    plant.publish(attic, "firmware", "2.1", retain=True)
+    plant.publish(attic, "window", "open")
     for batch in range(BATCHES):
         lines = "\n".join(str(batch * BATCH_LINES + line) for line in range(1, BATCH_LINES + 1))
         pump2.ok("send_lines", room=ROOM, subject="pump2/litres", text=lines, queue=True)
-    arrives(hub, pump2, "litres", str(BATCHES * BATCH_LINES))
-    for step in range(8):
-        text = f"{12 + math.sin(step):.1f} °C"
-        publish(cellar, "temp", text)
-        arrives(hub, cellar, "temp", text)
-    state = json.dumps({"motor": {"rpm": 1450}, "note": MARKUP})
-    publish(pump10, "state", state)
-    arrives(hub, pump10, "state", state)
-    hub.ok("send", room=ROOM, subject="to/cellar/fan", text="on")
+    plant.hub.event("data", subject="pump2/litres", text=str(BATCHES * BATCH_LINES))
+    for text in ["12.0 °C", "12.9 °C", "11.2 °C", "12.7 °C"]:
+        plant.publish(cellar, "temp", text)
+    plant.publish(pump10, "state", json.dumps({"motor": {"rpm": 1450}, "note": MARKUP}))
+    plant.hub.ok("send", room=ROOM, subject="to/cellar/fan", text="on")
 
 
-def values(tab, cellar):
-    shows_values(tab, "cellar", {"temp": "12.7 °C"})
-    row = row_of(tab, "cellar")
+def values(page: Devices, plant: Plant, cellar: Local) -> None:
+    page.shows_values("cellar", {"temp": "12.7 °C"})
+    row = page.row("cellar")
     check("a leaf has its state, path, version and a plot",
           (row["status"], row["path"], row["plots"]) == ("online", "direct", 1) and row["version"], row)
-    shows_values(tab, "pump2", {"litres": "1200"})
-    shows_values(tab, "attic", {"firmware": "2.1", "window": "open"})
-    shows_values(tab, "shed", {"temp": "6"})
-    row = row_of(tab, "shed")
-    check("an offline leaf has its old readings", row["status"].startswith("last seen") and row["plots"] == 1, row)
-    shows_values(tab, "pump10", {"state.motor.rpm": "1450", "state.note": MARKUP})
-    check("a leaf's text stays text", tab.run("return !window.pwned && !document.querySelector('#devices img')"))
-    row = row_of(tab, "hub")
+    page.shows_values("pump2", {"litres": "1200"})
+    page.shows_values("attic", {"firmware": "2.1", "window": "open"})
+    page.shows_values("shed", {"temp": "6"})
+    row = page.row("shed")
+    check("an offline leaf has its old readings", "offline last seen" in row["status"] and row["plots"] == 1, row)
+    page.shows_values("pump10", {"state.motor.rpm": "1450", "state.note": MARKUP})
+    check("a leaf's text stays text", page.tab.run("return !window.pwned && !document.querySelector('#devices img')"))
+    row = page.row("hub")
     check("neither readings nor commands count as the hub's values", row["values"] == {}, row)
-    publish(cellar, "temp", "13.5 °C")
-    shows_values(tab, "cellar", {"temp": "13.5 °C"})
+    plant.publish(cellar, "temp", "13.5 °C")
+    page.shows_values("cellar", {"temp": "13.5 °C"})
     check("a new reading replaces the last one")
 
 
-def sorting(tab):
+def sorting(page: Devices) -> None:
     natural = ["attic", "cellar", "hub", "laptop", "pump2", "pump10", "shed"]
-    check("names are in natural order", names(tab) == natural, names(tab))
-    tab.click("[data-column=status] button")
-    check("a column sorts", names(tab)[0] == "shed", names(tab))
-    tab.click("[data-column=status] button")
-    check("a second click reverses the order", names(tab)[-1] == "shed", names(tab))
-    tab.click("[data-column=name] button")
-    tab.type("#device-filter", "PUMP sensor")
-    check("each word of the filter has to match", names(tab) == ["pump2", "pump10"], names(tab))
-    tab.run(SET, "#device-filter", "offline")
-    check("the state filters", names(tab) == ["shed"], names(tab))
-    tab.run(SET, "#device-filter", "")
+    page.reaches("trouble comes first", lambda: page.names() == ["shed", *natural[:-1]])
+    page.tab.click("[data-column=name] button")
+    check("a column sorts, and names are in natural order", page.names() == natural, page.names())
+    page.tab.click("[data-column=name] button")
+    check("a second click reverses the order", page.names() == natural[::-1], page.names())
+    page.tab.click("[data-column=status] button")
 
 
-def late_reading(hub, tab):
+def filtering(page: Devices) -> None:
+    page.tab.type("#device-filter", "PUMP sensor")
+    check("each word of the filter has to match", page.names() == ["pump2", "pump10"], page.names())
+    for text, name in [("offline", "shed"), ("last seen", "shed"), ("window open", "attic"), ("this node", "hub")]:
+        check(f"the filter finds '{text}'", page.filter(text) == [name], page.names())
+    page.filter("")
+    page.press("#device-sum [data-key=offline]")
+    check("a count filters", page.names() == ["shed"], page.names())
+    page.tab.call("POST", "/refresh")
+    until("the filtered table", lambda: page.names() == ["shed"])
+    page.tab.call("POST", "/back")
+    until("the whole table", lambda: len(page.names()) > 1)
+    check("a reload keeps the filter, and Back ends it")
+    page.intercept()
+
+
+def late_reading(page: Devices, hub: Local) -> None:
     """A reading arrives three hours after it was taken. The event is made up here."""
     [reading] = hub.ok("history", room=ROOM, subject="cellar/temp", limit=1, exact=True)["messages"]
-    taken_ms = reading["timeMs"] - 3 * 3600 * 1000
-    late = {**reading, "event": "data", "subject": "cellar/door", "text": "shut", "messageId": "0", "takenMs": taken_ms}
-    tab.run("const { send } = WebSocket.prototype;"
-            "WebSocket.prototype.send = function (line) { window.socket = this; send.call(this, line) };" + REFRESH)
-    tab.until("the page's socket", "return window.socket != null")
-    tab.run("socket.dispatchEvent(new MessageEvent('message', { data: arguments[0] }))", json.dumps(late))
-    tab.shows("#device-rows", "door shut 3 h ago")
-    taken = tab.run("return new Date(arguments[0]).toLocaleString()", taken_ms)
-    times = tab.run("return [...document.querySelectorAll('#device-rows time')].map((time) => time.title)")
-    is_right = row_of(tab, "cellar")["values"].get("door") == "shut" and taken in times
+    taken_ms = reading["timeMs"] - 180 * MINUTE
+    page.receive([{**reading, "event": "data", "subject": "cellar/door", "text": "shut", "takenMs": taken_ms}])
+    page.tab.shows("#device-rows", "door shut 3 h ago")
+    taken = page.tab.run("return new Date(arguments[0]).toLocaleString()", taken_ms)
+    times = page.tab.run("return [...document.querySelectorAll('#device-rows time')].map((time) => time.title)")
+    is_right = page.row("cellar")["values"].get("door") == "shut" and taken in times
     check("a reading is in its leaf's row, with the time at which it was taken", is_right, (taken, times))
 
 
-def pictures(tab, out, examine, title):
-    for name, look in LOOKS.items():
-        tab.look(*look)
-        tab.picture(Path(out, f"{title}-{name}.png"))
-        widths = tab.run("const e = document.querySelector('#device-list'); return [e.scrollWidth, e.clientWidth]")
-        check(f"{title}, {name}: nothing sticks out", widths[0] <= widths[1], widths)
-        examine(f"{title}, {name}")
-    tab.look(*LOOKS["desktop"])
+def long_history(page: Devices, hub: Local, pump: Local) -> None:
+    readings = []
+    while older := hub.ok("history", room=ROOM, subject="pump2/#", limit=1000,
+                          before=readings[0]["timeMs"] if readings else None)["messages"]:
+        readings = older + readings
+    # Of the readings that were taken in one millisecond, the plot has one.
+    count = len({min(reading["takenMs"], reading["timeMs"]) for reading in readings})
+    page.choose(pump, "Details")
+    page.tab.shows("#device-values", f"{count:,} reading")
+    check("a device's plot has its whole history")
+    page.tab.click("#device-leave")
 
 
-def actions(tab):
-    tab.click("#device-rows tr:nth-child(2) th button")
-    tab.shows("#choices", "Remove from room")
-    tab.click("#person [data-icon=close]")
+def member(page: Devices, laptop: Local) -> None:
+    page.choose(laptop, "Details")
+    page.tab.shows("#device-facts", "This node may use there8080")
+    check("a member's view has what this node may use there")
+    page.tab.click("#device-leave")
+    page.press(f"#device-rows [data-key='Actions for{laptop.id}']")
+    actions = page.all("#device-menu button")
+    check("an owner can rename and remove a member", "Rename" in actions and actions[-1].startswith("Remove"), actions)
+    page.tab.click("#device-menu [data-key^=Message]")
+    page.tab.shows("#choices", "Mute")
+    page.tab.click("#person [data-icon=close]")
 
 
-def waiting(tab, start):
-    start("cellar", "spare")
-    tab.run(SET, "#device-filter", "approv")
-    row = until("the board that waits", lambda: tab.run(REFRESH) or row_of(tab, "cellar"), pause=0.5)
-    check("a waiting board has a fault, and not its namesake's values", row["faults"] and not row["values"], row)
-    tab.run(SET, "#device-filter", "")
+def readings_of(hub: Local, name: str, subject: str, times: list[float], text: Callable[[int], str]) -> list[Json]:
+    message = {"event": "data", "room": ROOM, "peerId": hub.id, "device": name, "subject": f"{name}/{subject}"}
+    return [{**message, "text": text(at), "timeMs": ms} for at, ms in enumerate(times)]
 
 
-def thousand(tab):
-    """The answer to `devices` is made up here, because 1,000 processes are too many for this check."""
-    leaf = {"room": ROOM, "role": "leaf", "group": MARKUP, "online": False, "lastSeenMs": time.time() * 1000}
-    devices = [{**leaf, "peerId": str(n), "name": f"s{n}", "faults": [], "backlog": n * 7 % 1000} for n in range(1000)]
-    tab.run(ANSWER_WITH, devices)
-    until("the first page", lambda: tab.run(REFRESH) or "1 to 50 of 1,000" in tab.text("#device-range"), pause=0.5)
-    tab.click("#devices-on")
-    check("a large fleet comes in pages", names(tab) == [f"s{n}" for n in range(50, 100)], names(tab))
-    tab.click("[data-column=backlog] button")
-    check("sorting takes all pages", tab.run(ROWS)[0]["backlog"] == "999", tab.run(ROWS)[0])
-    tab.type("#device-filter", "s987")
-    check("the filter takes all pages", names(tab) == ["s987"], names(tab))
-    check("a group stays text", MARKUP in row_of(tab, "s987")["about"], tab.run(ROWS))
+def thousand(page: Devices, hub: Local) -> None:
+    """The devices and their readings are made up here, because 1,000 processes are too many for this check."""
+    now = time.time() * 1000
+    leaf = {"room": ROOM, "role": "leaf", "group": "sensor", "online": True, "lastSeenMs": now, "faults": []}
+    devices = [{**leaf, "peerId": f"id{n:04}", "name": f"s{n}", "backlog": n * 7 % 1000} for n in range(999)]
+    for device in devices:
+        device.update(path="direct", version="0.7.0")
+    for device in devices[400:403]:
+        device.update(online=False, path=None, lastSeenMs=now - 95 * MINUTE, overdue=True)
+    devices[555]["faults"] = [{"kind": "not_stored", "message": "the disk is full"}]
+    devices[987]["group"] = MARKUP
+    local = {**leaf, "peerId": hub.id, "name": "hub", "role": "owner", "group": None, "local": True}
+    page.forge(devices=[*devices, local], nodeMs=now)
+    regular = [now - step * MINUTE for step in range(7, -1, -1)]
+    for first in range(0, 50, 10):
+        page.receive([reading for n in range(first, first + 10) for reading in readings_of(
+            hub, f"s{n}", "temp", regular, lambda at, n=n: f"{15 + n % 9 + math.sin(n + at):.1f} °C")])
+    page.receive([
+        *readings_of(hub, "s900", "temp", [ms - 15 * MINUTE for ms in regular], str),
+        # Neither random events, nor a slow sensor, nor a value that was retired long ago are late.
+        *readings_of(hub, "s901", "door", [now - ago * MINUTE for ago in [900, 610, 600, 420, 415, 330, 300]], str),
+        *readings_of(hub, "s902", "level", [now - hours * 60 * MINUTE for hours in range(9, 1, -1)], str),
+        *readings_of(hub, "s903", "old", [ms - 3000 * MINUTE for ms in regular], str),
+        *readings_of(hub, "s903", "new", regular, str),
+    ])
+    page.counts("996 online · 3 offline · 1 silent · 0 waiting · 1 with faults")
+    trouble = ["s900", "s400", "s401", "s402", "s555"]
+    check("trouble is on the first of all pages", page.names()[:5] == trouble, page.names())
+    page.tab.shows("#device-range", "1 to 50 of 1,000")
+    page.pictures("thousand", examined=[])
+    page.tab.click("#devices-on")
+    check("a large fleet comes in pages", page.names() == [f"s{n}" for n in range(44, 94)], page.names())
+    page.tab.click("[data-column=backlog] button")
+    check("sorting takes all pages", page.rows()[0]["backlog"] == "999", page.rows()[0])
+    check("the filter takes all pages", page.filter("s987") == ["s987"], page.names())
+    check("a group stays text", MARKUP in page.row("s987")["about"], page.rows())
+    check("the filter finds a fault", page.filter("not stored") == ["s555"], page.names())
+    plots(page, hub, now)
 
 
-def elsewhere(tab, member, cellar):
-    member.ok("send", room=ROOM, subject="battery", text="80")
-    for node in [member, cellar]:
-        tab.go(node.url)
-        tab.connected()
-        tab.click("#to-devices")
+def plots(page: Devices, hub: Local, now: float) -> None:
+    """A day of made-up readings, with an outage of three hours."""
+    page.press("#device-rows th button")
+    times = [now - step * 10 * MINUTE for step in range(143, -1, -1) if not 60 <= step < 78]
+    page.receive([
+        *readings_of(hub, "s555", "frost", times, lambda at: f"{2 + 5 * math.sin(at / 20):.1f} °C"),
+        *readings_of(hub, "s555", "pressure", times, lambda at: str(101_300 + 9 * at)),
+        *readings_of(hub, "s555", "zero", times, lambda _: "0"),
+        *readings_of(hub, "s555", "wild", times, lambda at: ["1e308", "-1e308", "1e-320"][at % 3]),
+    ])
+    page.tab.shows("#device-values", f"{len(times)} readings from -3 to 7 in the last 24 hours")
+    scales = [page.all(f"figure:nth-child({at}) .numbers span") for at in [1, 4]]
+    wanted = [["-5", "0", "5", "10"], ["0", "0.2", "0.4", "0.6"]]
+    check("a scale has round numbers, also for a constant", scales == wanted, scales)
+    line = page.tab.run("return document.querySelector('.chart .line').getAttribute('d')")
+    check("an outage interrupts the line", line.count("M") == 2, line)
+    markup = page.tab.run("return document.querySelector('#devices').innerHTML")
+    check("absurd numbers break no plot", "NaN" not in markup and "Infinity" not in markup)
+    page.press("#device-ranges [data-key='7 days']")
+    page.tab.shows("#device-values", "in the last 7 days")
+    page.press("#device-ranges [data-key='24 hours']")
+    page.pictures("device")
+
+
+def elsewhere(page: Devices, laptop: Local, cellar: Local) -> None:
+    laptop.ok("send", room=ROOM, subject="battery", text="80")
+    for node in [laptop, cellar]:
+        page.open(node)
         # The member's own value shows that its page has read the history.
         subject, text = ("cellar/temp", "13.5 °C") if node is cellar else ("battery", "80")
-        shows_values(tab, node.name, {subject: text})
-        check(f"at {node.name}, a leaf's readings are not the hub's", row_of(tab, "hub")["values"] == {}, tab.run(ROWS))
+        page.shows_values(node.name, {subject: text})
+        check(f"at {node.name}, a leaf's readings are not the hub's", page.row("hub")["values"] == {}, page.rows())
+
+
+def table(warren: str, home: str, page: Devices) -> None:
+    with Plant(warren, Path(home, "fleet")) as plant:
+        hub = plant.hub
+        laptop = plant.start("laptop", hub.invite(ROOM))
+        leaves = [plant.start(name) for name in LEAVES]
+        laptop.ok("allow", peer=hub.id, rights="8080")
+        take_readings(plant, leaves)
+        page.open(hub)
+        page.tab.shows("#with", "4 of 5 leaves online")
+        check("the room counts its leaves")
+        values(page, plant, leaves[1])
+        sorting(page)
+        filtering(page)
+        late_reading(page, hub)
+        long_history(page, hub, leaves[2])
+        member(page, laptop)
+        thousand(page, hub)
+        elsewhere(page, laptop, leaves[1])
 
 
 def fleet(warren: str, home: str, tab: Tab, out: str | Path, examine: Callable[[str], None]) -> None:
-    with contextlib.ExitStack() as nodes:
-        hub = nodes.enter_context(Local(warren, Path(home, "fleet"), "hub", "--remember", "--no-public-rooms"))
-        invitation = hub.ok("invite", room=ROOM, role="leaf", **{"as": "sensor"})["invitation"]
-
-        def start(name, folder="fleet", room=invitation):
-            return nodes.enter_context(Local(warren, Path(home, folder), name, "--remember", "--room", room))
-
-        laptop = start("laptop", room=hub.invite(ROOM))
-        leaves = [start(name) for name in LEAVES]
-        take_readings(hub, leaves)
-        tab.look(*LOOKS["desktop"])
-        tab.go(hub.url)
-        tab.shows("#with", "4 of 5 leaves online")
-        check("the room counts its leaves")
-        tab.click("#to-devices")
-        values(tab, leaves[1])
-        sorting(tab)
-        actions(tab)
-        late_reading(hub, tab)
-        waiting(tab, start)
-        pictures(tab, out, examine, "devices")
-        thousand(tab)
-        elsewhere(tab, laptop, leaves[1])
+    page = Devices(tab, out, examine)
+    table(warren, home, page)
+    day(warren, home, page)

@@ -12,7 +12,8 @@ import { ask, emit, on } from "./state.js";
  * @property {number} timeMs When the message entered the room. The value with the latest such time is the last one.
  * @property {number} takenMs When the reading was taken.
  * @property {number[]} times The times of `numbers`, in ascending order.
- * @property {number[]} numbers The latest readings that are numbers, for the plot.
+ * @property {number[]} numbers The latest readings. Those that are no numbers are `NaN`.
+ * @property {number} [usualMs] The result of `usualInterval`, until the next reading.
  */
 
 /**
@@ -29,10 +30,25 @@ const TEXT = 160;
 /** Levels of a JSON payload that are split into values. Tasmota's readings have two. */
 const DEPTH = 3;
 /** Messages in one request for the history, which is the node's limit, and requests in one pass over the history. */
-const PAGE = 1000;
+export const PAGE = 1000;
 const PAGES = 10;
-/** A leaf with fewer recent messages than this is worth a search of the older history. */
+/** A leaf with fewer recent readings than this for each value is worth a search of the older history. */
 const FEW = 8;
+/** Readings that are fewer ms apart belong to one burst, as when a script publishes a list. */
+const BURST = 50;
+/** Intervals that show a habit, and the share of them that has to be usual. Random events, as of a door, rarely pass this. */
+const INTERVALS = 5;
+const USUAL_SHARE = 0.75;
+/** An interval is usual if it differs from the median by at most this share, or by at most this many ms on a busy device. */
+const JITTER_SHARE = 0.25;
+const JITTER = 2000;
+/** A value is late after this many usual intervals, but not within these ms, which a restart of its script may take. */
+const MISSED = 3;
+const GRACE = 60_000;
+/** Ms for which a device has to go on without a value until that value counts as retired instead of late. */
+const RETIRED = 86_400_000;
+/** The greatest number that is plotted. The scale of greater ones would overflow. */
+const GREATEST = 1e100;
 /** A decimal number, optionally with a unit, as in "21.5 °C". */
 const NUMBER = /^([-+]?(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)(?:\s*[%°µ]\D{0,4}|\s+\D{1,6})?$/i;
 
@@ -43,8 +59,8 @@ let unreadBefore = new Map();
 /** @type {Set<string>} The keys of the leaves whose older history was searched. */
 const searched = new Set();
 
-/** @param {Author} author */
-const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
+/** @param {Author | Fields} author */
+export const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
 
 /**
  * Returns the last values of an author, by name. An empty payload has deleted its value.
@@ -53,6 +69,39 @@ const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
 export const valuesOf = (author) => [...authors.get(keyOf(author))?.values.values() || []]
   .filter(({ text }) => text)
   .sort((a, b) => (a.name < b.name ? -1 : 1));
+
+/**
+ * Returns the times and numbers of a value's latest readings.
+ * @param {Value} value
+ */
+export const pointsOf = ({ times, numbers }) => times.map((ms, i) => [ms, numbers[i]]).filter(([, number]) => Number.isFinite(number));
+
+/**
+ * Returns the ms between the readings of a value, or 0 if they do not come regularly.
+ * @param {Value} value
+ */
+export function usualInterval(value) {
+  if (value.usualMs !== undefined) return value.usualMs;
+  const { times } = value;
+  const intervals = times.slice(1).map((ms, i) => ms - times[i]).filter((ms) => ms >= BURST).sort((a, b) => a - b);
+  const median = intervals[intervals.length >> 1];
+  const usual = intervals.filter((ms) => Math.abs(ms - median) <= Math.max(JITTER, median * JITTER_SHARE));
+  value.usualMs = intervals.length >= INTERVALS && usual.length >= intervals.length * USUAL_SHARE ? median : 0;
+  return value.usualMs;
+}
+
+/**
+ * Returns the values of an author whose regular readings have stopped. While its last readings may be unread, it has none.
+ * @param {Author} author
+ * @param {number} nowMs
+ */
+export function lateValues(author, nowMs) {
+  if (!unreadBefore.has(author.room) || (isUnheard(author) && needsOlder(author))) return [];
+  const values = valuesOf(author);
+  const heardMs = Math.max(...values.map(({ timeMs }) => timeMs));
+  return values.filter((value) =>
+    usualInterval(value) && nowMs - value.timeMs > Math.max(GRACE, MISSED * usualInterval(value)) && heardMs - value.timeMs < RETIRED);
+}
 
 /**
  * Returns the beginning of a text as a copy, because a slice would keep the whole payload in memory.
@@ -87,7 +136,7 @@ function split(name, text) {
 }
 
 /**
- * Adds a number to the plot of a value. The history may repeat a reading, or bring it out of order.
+ * Adds a reading to the latest ones of a value. The history may repeat a reading, or bring it out of order.
  * @param {Value} value
  * @param {number} takenMs
  * @param {number} number
@@ -105,36 +154,61 @@ function addPoint({ times, numbers }, takenMs, number) {
 /**
  * Stores one value of an author. If the author has too many, its oldest value is dropped.
  * @param {Map<string, Value>} values
- * @param {{name: string, text: string, timeMs: number, takenMs: number}} reading
+ * @param {ReturnType<typeof readingsIn>[0]} reading
  */
-function addValue(values, reading) {
+function addValue(values, { number, ...reading }) {
+  /** @type {Value} */
   const value = values.get(reading.name) || { ...reading, times: [], numbers: [] };
   if (reading.timeMs >= value.timeMs) Object.assign(value, reading);
-  const number = Number(NUMBER.exec(reading.text)?.[1]);
-  if (Number.isFinite(number)) addPoint(value, reading.takenMs, number);
+  addPoint(value, reading.takenMs, number);
+  value.usualMs = undefined;
   values.set(value.name, value);
   if (values.size <= VALUES) return;
   values.delete([...values.values()].reduce((oldest, other) => (other.timeMs <= oldest.timeMs ? other : oldest)).name);
 }
 
 /**
- * Stores the values of a message, unless it is a command to leaves or the report of a gap.
+ * Returns the number in a text, or `NaN`.
+ * @param {string} text
+ */
+function numberIn(text) {
+  const number = Number(NUMBER.exec(text)?.[1]);
+  return Math.abs(number) <= GREATEST ? number : NaN;
+}
+
+/**
+ * Returns the readings in a message. A command to leaves and the report of a gap have none.
+ * @param {Fields} message
+ */
+export function readingsIn({ device, subject, text, bytes = "", timeMs, takenMs = timeMs }) {
+  if (/^(to|all)\/|\/\$gap$/.test(subject)) return [];
+  const name = (device && subject.slice(device.length + 1)) || subject;
+  const payload = text?.trim() ?? (bytes && sized(atob(bytes).length));
+  return split(name, payload).map(([field, shown]) => ({
+    name: clipped(field),
+    text: clipped(shown),
+    number: numberIn(clipped(shown)),
+    timeMs,
+    // A reading cannot be taken after its arrival, whatever the leaf's clock says.
+    takenMs: Math.min(takenMs, timeMs),
+  }));
+}
+
+/**
+ * Stores the values of a message.
  * @param {Fields} message
  * @param {boolean} isRecent Whether it is live or among the room's latest messages.
  */
-function record({ room, peerId, device, subject, text, bytes = "", timeMs, takenMs = timeMs }, isRecent) {
-  if (/^(to|all)\/|\/\$gap$/.test(subject)) return;
-  const key = keyOf({ room, peerId, device });
+function record(message, isRecent) {
+  const readings = readingsIn(message);
+  if (!readings.length) return;
+  const key = keyOf(message);
   const author = authors.get(key) || { values: new Map(), recent: 0 };
   authors.delete(key);
   authors.set(key, author);
   if (authors.size > AUTHORS) authors.delete(authors.keys().next().value || "");
-  author.recent += Number(isRecent);
-  const name = (device && subject.slice(device.length + 1)) || subject;
-  const payload = text?.trim() ?? (bytes && sized(atob(bytes).length));
-  // A reading cannot be taken after its arrival, whatever the leaf's clock says.
-  const times = { timeMs, takenMs: Math.min(takenMs, timeMs) };
-  for (const [field, shown] of split(name, payload)) addValue(author.values, { name: clipped(field), text: clipped(shown), ...times });
+  author.recent += isRecent ? readings.length : 0;
+  for (const reading of readings) addValue(author.values, reading);
 }
 
 /**
@@ -169,6 +243,7 @@ export async function loadRoom(room, devices) {
   if (loaded.has(room)) return;
   const before = await readPages(room, Math.min(PAGES, Math.ceil(devices * POINTS / PAGE)), false);
   if (before !== undefined && await readPages(room, PAGES, true) !== undefined) loaded.set(room, before);
+  emit("readings");
 }
 
 /**
@@ -177,8 +252,15 @@ export async function loadRoom(room, devices) {
  */
 export function needsOlder(leaf) {
   const key = keyOf(leaf);
-  return Boolean(leaf.device && unreadBefore.get(leaf.room)) && !searched.has(key) && (authors.get(key)?.recent || 0) < FEW;
+  const { recent = 0, values } = authors.get(key) || {};
+  return Boolean(leaf.device && unreadBefore.get(leaf.room)) && !searched.has(key) && recent < FEW * (values?.size || 1);
 }
+
+/**
+ * Whether an author is a leaf without a message among the latest ones of its room.
+ * @param {Author} author
+ */
+export const isUnheard = (author) => Boolean(author.device) && !authors.get(keyOf(author))?.recent;
 
 /**
  * Searches the older history for the last messages of a leaf, and returns whether the node has answered.
