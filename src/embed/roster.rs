@@ -15,7 +15,7 @@ use crate::{
     },
     engine::api::{
         Command, Refusal,
-        roster::{self, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
+        roster::{self, CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
     },
 };
 
@@ -93,7 +93,11 @@ impl Room {
     /// and take it over. **No node stores the code afterwards, and a second call fails.** It is therefore returned even if the state
     /// directory cannot be written.
     pub async fn make_recovery_code(&self) -> Result<String> {
-        match self.ask_roster(RosterCommand::MakeCode { is_repeatable: false }).await?.change {
+        match self
+            .ask_roster(RosterCommand::MakeCode(CodeRequest::Immediate { is_repeatable: false }))
+            .await?
+            .change
+        {
             RosterChange::Code { code, .. } => Ok(code.to_string()),
             _ => Err(Refusal::WrongAnswer.into()),
         }

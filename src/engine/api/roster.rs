@@ -196,10 +196,8 @@ pub(crate) enum RosterCommand {
     List,
     /// Give a device or a leaf a new name.
     Rename(PeerName, RosterName),
-    /// Create the room's recovery code. If it `is_repeatable`, the next such command returns it once more.
-    MakeCode {
-        is_repeatable: bool,
-    },
+    /// Create the room's recovery code.
+    MakeCode(CodeRequest),
     /// Revoke one invitation. If no room is named, all rooms are searched.
     Revoke(InvitationId),
     /// Become an owner of the room by its recovery code.
@@ -283,6 +281,18 @@ impl Removal {
             + self.transfers
             > 0
     }
+}
+
+/// How a room's first recovery code is made.
+#[derive(Clone, Debug)]
+pub(crate) enum CodeRequest {
+    /// The code takes effect at once. If it `is_repeatable`, the next request returns it once more.
+    Immediate { is_repeatable: bool },
+    /// Returns a code, and neither stores it nor changes the room. So a code that is lost before the user has
+    /// written it down does not use up the room's only first code.
+    Preview,
+    /// The code of a preview takes effect.
+    Confirm(RecoveryCode),
 }
 
 /// The parameters for regaining a private room by its recovery code.

@@ -17,11 +17,15 @@ use crate::{
     },
     base::{
         features,
-        model::{PeerName, label, recovery_code::RecoveryCodeError, roster_name::RosterName},
+        model::{
+            PeerName, label,
+            recovery_code::{RecoveryCode, RecoveryCodeError},
+            roster_name::RosterName,
+        },
     },
     engine::api::{
         Command,
-        roster::{Recovery, RemoveOptions, RosterCommand, if_private},
+        roster::{CodeRequest, Recovery, RemoveOptions, RosterCommand, if_private},
     },
 };
 
@@ -64,7 +68,14 @@ pub(super) const RENAME: Row =
         .chat("rename", "name a member of a private room, or a leaf");
 
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| {
-    in_room(f, RosterCommand::MakeCode { is_repeatable: f.flag("repeatable")? })
+    let request = if f.optional("code")?.is_some() {
+        CodeRequest::Confirm(given_code(f)?)
+    } else if f.flag("preview")? {
+        CodeRequest::Preview
+    } else {
+        CodeRequest::Immediate { is_repeatable: f.flag("repeatable")? }
+    };
+    in_room(f, RosterCommand::MakeCode(request))
 })
 .takes(&[OPTIONAL_ROOM])
 .answer_lines(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
@@ -200,10 +211,7 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
         Ok(names)
     };
     let recovery = Recovery {
-        code: fields
-            .text("code")?
-            .parse()
-            .map_err(|e: RecoveryCodeError| BadLine::new("bad_value", e.to_string()))?,
+        code: given_code(fields)?,
         remove: names("remove")?,
         keep: names("keep")?,
         renews_code: fields.flag("newCode")?,
@@ -213,6 +221,11 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
     // Unlike the other commands, this one has no default room.
     fields.text("room")?;
     in_room(fields, RosterCommand::Recover(recovery))
+}
+
+/// Parses the recovery code in the field `code`. The error does not quote it.
+fn given_code(fields: &Fields) -> Result<RecoveryCode, BadLine> {
+    fields.text("code")?.parse().map_err(|e: RecoveryCodeError| BadLine::new("bad_value", e.to_string()))
 }
 
 /// Formats the roster in an answer: its devices and invitations by section, and notes on the recovery code.

@@ -102,8 +102,8 @@ pub(super) fn exec_refusal(
         Command::Accept(invitation) => has_exec(Some(&invitation.room)) || holders.has_contact_names,
         // Whoever has a room's recovery code can become its owner.
         Command::Roster(room, command) => match command.get().map(|command| &**command) {
-            Some(RosterCommand::MakeCode { .. }) if room.is_some() => has_exec(room.as_ref()),
-            Some(RosterCommand::MakeCode { .. } | RosterCommand::Recover(_)) => !(holders.rooms)().is_empty(),
+            Some(RosterCommand::MakeCode(_)) if room.is_some() => has_exec(room.as_ref()),
+            Some(RosterCommand::MakeCode(_) | RosterCommand::Recover(_)) => !(holders.rooms)().is_empty(),
             _ => false,
         },
         _ => false,

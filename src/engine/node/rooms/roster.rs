@@ -20,8 +20,8 @@ use crate::{
             devices::DeviceStatus,
             reply,
             roster::{
-                Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions, Roster,
-                RosterAnswer, RosterChange, RosterCommand, if_private,
+                CodeRequest, Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects,
+                RemoveOptions, Roster, RosterAnswer, RosterChange, RosterCommand, if_private,
             },
         },
         directory::{Directory, single_device},
@@ -72,6 +72,7 @@ impl RoomServices {
             command,
             RosterCommand::List
                 | RosterCommand::Rollout(_)
+                | RosterCommand::MakeCode(CodeRequest::Preview)
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
         // A recovery also joins the room, so its answer waits for the files from which a restart learns the
@@ -243,8 +244,8 @@ impl RoomServices {
                 self.rooms.edit_rosters().revoke_invitation(&room, *id)?;
                 RosterChange::Revoked(*id)
             }
-            RosterCommand::MakeCode { is_repeatable } => {
-                new_code(self.rooms.edit_rosters().make_recovery_code(&room, *is_repeatable)?)
+            RosterCommand::MakeCode(request) => {
+                new_code(self.rooms.edit_rosters().make_recovery_code(&room, request)?)
             }
             RosterCommand::Recover(recovery) => return self.recover(room, recovery, node),
         };

@@ -43,7 +43,7 @@ impl PrivateRooms {
         self.issue(name, time, edit)
     }
 
-    /// Stores a recovery code with the room's keys, until [`Self::take_waiting_code`] returns it. A thief of this node
+    /// Stores a recovery code with the room's keys, until [`Self::confirm_code`] gets it. A thief of this node
     /// gains nothing by that, since it could make the first code of a room that has none.
     pub(crate) fn keep_code(&mut self, name: &Room, code: RecoveryCode) {
         if let Some(known) = self.rooms.get_mut(name) {
@@ -52,24 +52,50 @@ impl PrivateRooms {
         }
     }
 
-    /// Takes the code of [`Self::keep_code`] out of the stored state. Returns it if it is still the room's current one.
-    pub(crate) fn take_waiting_code(&mut self, name: &Room) -> Option<RecoveryCode> {
-        let code = self.rooms.get_mut(name)?.waiting_code.take()?;
-        self.file.on_change();
-        self.check_code(name, &code).is_ok().then_some(code)
+    /// Returns the code of [`Self::keep_code`] if it is still the room's current one. Otherwise draws a first
+    /// recovery code, which has no effect before [`Self::confirm_code`].
+    pub(crate) fn propose_code(&self, name: &Room) -> Result<RecoveryCode, Refusal> {
+        if let Some(code) = self.known(name).and_then(|known| known.waiting_code.as_ref())
+            && self.check_code(name, code).is_ok()
+        {
+            return Ok(code.clone());
+        }
+        let (code, _) = new_code(self.access_without_code(name)?).map_err(refusal)?;
+        Ok(code)
     }
 
-    /// Creates a room's first recovery code.
-    pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
+    /// Makes `code` the room's first recovery code, and returns whether it is new. A code that is in effect
+    /// already leaves the stored state.
+    pub(crate) fn confirm_code(
+        &mut self,
+        name: &Room,
+        code: &RecoveryCode,
+        time: Timestamp,
+    ) -> Result<bool, Refusal> {
+        if self.check_code(name, code).is_ok() {
+            if self.rooms.get_mut(name).and_then(|known| known.waiting_code.take()).is_some() {
+                self.file.on_change();
+            }
+            return Ok(false);
+        }
+        let access = self.access_without_code(name)?;
+        if code.room != *access.id() {
+            return Err(Refusal::Private(format!("that code is of another room than '{name}'")));
+        }
+        let keys = bound_keys(code, access).map_err(refusal)?;
+        self.issue(name, time, &mut |amendment| amendment.set_code(&keys, None))?;
+        Ok(true)
+    }
+
+    /// Returns an owner's access to a room that has no recovery code yet.
+    fn access_without_code(&self, name: &Room) -> Result<&Access, Refusal> {
         let access = self.owner_access(name)?;
         if access.lineage.code().is_some() || access.recovery_key().is_some() {
             return Err(Refusal::Private(format!(
                 "'{name}' has a recovery code already, and only that code can replace itself, with 'warren recover --new-code'"
             )));
         }
-        let (code, keys) = new_code(access).map_err(refusal)?;
-        self.issue(name, time, &mut |amendment| amendment.set_code(&keys, None))?;
-        Ok(code)
+        Ok(access)
     }
 
     /// Returns, for each known room, the first digits that all its recovery codes share.
@@ -225,8 +251,12 @@ impl PrivateRooms {
 /// Draws a random recovery code, and derives its keys for the room.
 fn new_code(access: &Access) -> Result<(RecoveryCode, CodeKeys), Denied> {
     let code = RecoveryCode { room: *access.id(), seed: random::<16>()?.into() };
-    let keys = CodeKeys::new(&code)?.bind(&access.lineage.root)?;
+    let keys = bound_keys(&code, access)?;
     Ok((code, keys))
+}
+
+fn bound_keys(code: &RecoveryCode, access: &Access) -> Result<CodeKeys, Denied> {
+    Ok(CodeKeys::new(code)?.bind(&access.lineage.root)?)
 }
 
 fn refusal(denied: Denied) -> Refusal {

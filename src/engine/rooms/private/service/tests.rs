@@ -163,7 +163,7 @@ fn the_code_makes_a_new_machine_the_owner_and_pardons_whom_it_is_told_to() {
 fn a_renewed_code_takes_the_place_of_the_old_one_at_every_member() {
     let mut family = family();
     let (old, time) = (family.code.clone(), family.time(PI));
-    assert!(family.nodes[PI].make_code(&room(), time).is_err());
+    assert!(family.nodes[PI].propose_code(&room()).is_err());
     family.code = family.nodes[PI]
         .recover(&room(), &old, [&[], &[]], true, time)
         .expect("the code")

@@ -12,7 +12,7 @@ use crate::{
     engine::{
         api::{
             Refusal,
-            roster::{Device, Roster},
+            roster::{CodeRequest, Device, Roster},
         },
         rooms::{private::Change, service::clocks::Clocks},
     },
@@ -145,21 +145,22 @@ impl<'a> RosterEditor<'a> {
         }
     }
 
-    /// Gives a room its first recovery code, with which its holder can later become an owner. If the code
-    /// `is_repeatable`, it is stored until the next call returns it once more.
+    /// Gives a room its first recovery code, with which its holder can later become an owner.
     pub(crate) fn make_recovery_code(
         &mut self,
         room: &Room,
-        is_repeatable: bool,
+        request: &CodeRequest,
     ) -> Result<RecoveryCode, Refusal> {
         // This call only checks that the room has a roster.
         self.membership.roster(room, self.clocks)?;
         let private_rooms = &mut self.membership.privacy.private_rooms;
-        if let Some(code) = private_rooms.take_waiting_code(room) {
-            return Ok(code);
-        }
-        let code = private_rooms.make_code(room, self.clocks.tick())?;
-        if is_repeatable {
+        let code = match request {
+            CodeRequest::Preview => return private_rooms.propose_code(room),
+            CodeRequest::Confirm(code) => code.clone(),
+            CodeRequest::Immediate { .. } => private_rooms.propose_code(room)?,
+        };
+        let is_new = private_rooms.confirm_code(room, &code, self.clocks.tick())?;
+        if is_new && matches!(request, CodeRequest::Immediate { is_repeatable: true }) {
             private_rooms.keep_code(room, code.clone());
         }
         Ok(code)

@@ -162,7 +162,8 @@ fn a_code_that_is_made_after_or_during_a_succession_reaches_all_and_keeps_no_new
         let mut family = Family::without_code(&[Role::Owner, Role::Owner]);
         family.remove(PI, LAPTOP);
         let time = family.time(maker);
-        family.code = family.nodes[maker].make_code(&room(), time).expect("the first code");
+        family.code = family.nodes[maker].propose_code(&room()).expect("the first code");
+        family.nodes[maker].confirm_code(&room(), &family.code, time).expect("the first code");
         family.settle();
         let guest = family.invite(PI, Role::Member, None).expect("an owner");
         family.settle();

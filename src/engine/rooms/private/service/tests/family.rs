@@ -59,7 +59,8 @@ impl Family {
     pub(super) fn new(guests: &[Role]) -> Self {
         let mut family = Family::founded();
         let time = family.time(0);
-        family.code = family.nodes[0].make_code(&room(), time).expect("the first code");
+        family.code = family.nodes[0].propose_code(&room()).expect("the first code");
+        family.nodes[0].confirm_code(&room(), &family.code, time).expect("the first code");
         family.with(guests)
     }
 
