@@ -7,7 +7,7 @@ import { Client } from "./src/client.js";
 import { Backend } from "./src/face/backend.js";
 import { hash } from "./src/keys.js";
 import * as limits from "./src/limits.js";
-import { ACTION, TEXT, open, seal } from "./src/rooms/envelope.js";
+import { ACTION, DATA, TEXT, open, seal } from "./src/rooms/envelope.js";
 import { correction, linksOf } from "./src/rooms/revisions.js";
 
 const ROOM = "garden", START = 1_800_000_000_000;
@@ -124,6 +124,13 @@ test("a deleted attachment takes its body along", async (t) => {
   await ada.ask("delete", { messageId });
   await new Promise(setImmediate);
   assert.deepEqual([await bodies.held(room, body), ada.holds("secret")], [undefined, false]);
+});
+
+test("of an attachment's links, only the reply counts", () => {
+  const reference = concat(hash("line"), new Uint8Array(8));
+  const links = concat([0x0a], delimited(reference), [0x12], delimited(reference), [0x18, 1]);
+  const { reply, corrects, revision } = linksOf({ kind: DATA, large: utf8("a body"), place: new Uint8Array(12).fill(1), links });
+  assert.deepEqual([hex(reply), corrects.length, revision], [hex(reference), 0, 0]);
 });
 
 test("only its author changes a line", async (t) => {

@@ -6,7 +6,7 @@ import { EMPTY, bigEndian, chunks, compare, concat, equal, fromHex, hex, number,
 import * as limits from "../limits.js";
 import { bytes, message, repeated, uint } from "../protobuf.js";
 import { attempt, refuseUnless } from "../tasks.js";
-import { ACTION, TEXT, shownMs } from "./envelope.js";
+import { ACTION, DATA, TEXT, shownMs } from "./envelope.js";
 import { runOf } from "./order.js";
 
 /**
@@ -40,12 +40,14 @@ const NONE = Wire.decode(EMPTY);
 const exactly = (field, length) => (field.length === length ? field : EMPTY);
 
 /**
- * A malformed field counts as absent, as in src/engine/rooms/envelope/links.rs. Only a numbered line has revisions.
- * @param {{ kind: number, links?: Uint8Array, place?: Uint8Array }} message
+ * A malformed field counts as absent, as in src/engine/rooms/envelope/links.rs. Only a numbered line has revisions, and an
+ * attachment can only be a reply.
+ * @param {{ kind: number, links?: Uint8Array, place?: Uint8Array, large?: Uint8Array }} message
  * @returns {Links}
  */
-export function linksOf({ kind, links, place }) {
-  const fields = ([TEXT, ACTION].includes(kind) && links?.length && attempt(() => Wire.decode(links))) || NONE;
+export function linksOf({ kind, links, place, large }) {
+  const all = (links?.length && attempt(() => Wire.decode(links))) || NONE;
+  const fields = [TEXT, ACTION].includes(kind) ? all : kind === DATA && large?.length ? { ...NONE, reply: all.reply } : NONE;
   const revision = fields.revision <= DELETED && runOf({ place }) ? fields.revision : 0;
   return {
     reply: exactly(fields.reply, REFERENCE_BYTES),

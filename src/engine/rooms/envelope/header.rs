@@ -55,7 +55,11 @@ pub(crate) struct Header {
 impl Header {
     /// Moves the header's fields out of a decoded `Content`.
     pub(super) fn take_from(content: &mut Content) -> Self {
-        let may_have_links = matches!(content.kind, KIND_TEXT | KIND_ACTION);
+        let links = match content.kind {
+            KIND_TEXT | KIND_ACTION => take(&mut content.links),
+            KIND_DATA if !content.large.is_empty() => super::links::only_reply(&content.links),
+            _ => Vec::new(),
+        };
         Header {
             place: SequenceNumber::decode(&content.place),
             run_age: content.run_age,
@@ -72,7 +76,7 @@ impl Header {
             // In an announcement, the `retain` flag means that the author is an MQTT broker.
             is_broker: content.kind == KIND_HERE && content.retain,
             version: Version(content.value_version),
-            links: if may_have_links { take(&mut content.links) } else { Vec::new() },
+            links,
         }
     }
 

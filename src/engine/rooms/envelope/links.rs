@@ -213,6 +213,15 @@ pub(crate) fn correction_item(time: Timestamp, header: &Header) -> Vec<u8> {
     [&time.bits().to_be_bytes()[..], &header.place.encode(), &header.lead.to_be_bytes()].concat()
 }
 
+/// Returns the links that count for an attachment. It can answer a message, but is never a correction or a
+/// replacement: members before 0.7 ignore its links, and all members must agree on a message's version.
+pub(super) fn only_reply(links: &[u8]) -> Vec<u8> {
+    match Fields(links).bytes(REPLY) {
+        [] => Vec::new(),
+        reply => field(REPLY, reply),
+    }
+}
+
 fn field(tag: u64, bytes: &[u8]) -> Vec<u8> {
     let mut links = Vec::new();
     write_bytes(&mut links, tag, bytes);
