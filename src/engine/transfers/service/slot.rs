@@ -264,6 +264,9 @@ impl Slot {
     pub(super) fn on_step(&mut self, step: Option<io::Result<StreamProgress>>) {
         match step {
             _ if self.state().has_ended() => {}
+            None if self.state() == State::Preparing => {
+                self.end(State::Failed, "the upload to this node has stopped; send the file again")
+            }
             None => self.end(State::Failed, "it has waited too long"),
             Some(Ok(StreamProgress::OfferWritten(mut stream, version))) => {
                 if !self.record.has_begun {
