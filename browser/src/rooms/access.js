@@ -343,11 +343,15 @@ export class Access {
   #review() {
     this.changes++;
     this.hold = undefined;
-    if (!this.#present) return;
-    const { roster, forks, hold } = review(this.#present, this.#forks, this.lineage);
-    Object.assign(this, { roster, hold });
-    this.#forks = forks.slice(0, limits.FORKS);
+    // For a page that is shut out, the first fork is the last notice that it could read. That opens its earlier conversation.
+    const [last, ...others] = this.#present ? [this.#present, ...this.#forks] : this.#forks;
+    if (!last) return;
+    const { roster, forks, hold } = review(last, others, this.lineage);
+    this.roster = roster;
     this.#past = roster.past.slice(0, limits.PRIVATE_EPOCHS + forks.length * limits.FORK_EPOCHS).map((key) => epochOf(fromHex(key)));
+    if (!this.#present) return void this.#past.unshift(last.epoch);
+    this.hold = hold;
+    this.#forks = forks.slice(0, limits.FORKS);
   }
 
   /** Encrypts an envelope. `keep`: keepers keep it. */
@@ -363,9 +367,9 @@ export class Access {
 
   /** Returns the message in a frame, or throws. Without `now` it is from the history, and may be of an earlier epoch. */
   open(data, now) {
-    ensure(this.#epoch, "the room is closed");
+    ensure(this.#epoch || !now, "the room is closed");
     const frame = canonical(Frame, data, limits.ENVELOPE_BYTES);
-    const epoch = [this.#epoch, ...(now ? [] : this.#past)].find(({ key }) => numberOf(key) === frame.epoch);
+    const epoch = [this.#epoch, ...(now ? [] : this.#past)].find((one) => one && numberOf(one.key) === frame.epoch);
     ensure(epoch && frame.salt.length === SALT_BYTES, "a frame is of an unknown epoch");
     ensure(isSigned(epoch.key, signedFrame(epoch.topic, frame), frame.signature), "a frame is forged");
     const padded = new Cursor(epoch.cipher("frame", bigEndian(frame.time, 8), frame.salt).decrypt(frame.sealed));
