@@ -144,16 +144,18 @@ test("the page answers a question for it at once, but not each of many", (t) => 
   assert.deepEqual([...counts, sent(HERE).length], [1, 2, 2, 2, 3]);
 });
 
-test("a page that was cut off asks everybody when it is back", (t) => {
-  const { hear, pass, told, sent, neighbours } = page(t, cyd);
+test("a page that was cut off asks everybody when it is back, and does not say that they have left", (t) => {
+  const { room, hear, pass, told, sent, neighbours } = page(t, cyd);
+  pass(limits.ARRIVAL);
   for (const member of [ada, cyd]) hear(member, here);
   pass(limits.TICK);
   const lost = neighbours.pop();
   pass(DOUBT);
+  assert.equal(room.members().size, 0);
   neighbours.push(lost);
   hear(cyd, here);
   pass(limits.TICK);
-  assert.deepEqual([told("member_left").sort(), sent(MISSING).map(({ addrs }) => addrs)], [["ada", "cyd"], [[]]]);
+  assert.deepEqual([told("member_left"), told("member_joined"), sent(MISSING).map(({ addrs }) => addrs)], [[], ["ada", "cyd"], [[]]]);
 });
 
 test("a link joins only after a yes, and asks for a name once", (t) => {

@@ -2,7 +2,7 @@
 // tests/system/web/privacy.py checks both in Chromium.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findInvitation, loneInvitation, lookAlikeWarning, refusal } from "../src/app/frontend/web/page/privacy.js";
+import { findInvitation, loneInvitation, lookAlikeWarning, pairingRefusal, refusal } from "../src/app/frontend/web/page/privacy.js";
 import { base64url, bigEndian, concat } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { hash } from "./src/keys.js";
@@ -36,6 +36,15 @@ test("an invitation is found however it was wrapped, and is never text", () => {
       assert.ok(refusal(text) && refusal(letter), text);
     }
   }
+});
+
+test("a pairing code is refused, and one that may be mistyped needs a confirmation", () => {
+  const verdicts = (text) => [false, true].map((isConfirmed) => Boolean(pairingRefusal(text, isConfirmed)));
+  assert.deepEqual(verdicts("use K7QD-M2XW-9HTF-4BNR."), [true, true]);
+  for (const text of ["k7qd-m2xw-9htf-4bnr", "K7QD-M2XW-9HTF-4BNS", "KXQD-MZXW-AHTF-ABNS", "wifi: k7Qm-x2Lp-9vRt-b4Nw"]) {
+    assert.deepEqual(verdicts(text), [true, false], text);
+  }
+  for (const text of ["well-made-home-cake", "1234-5678-9012-3456"]) assert.deepEqual(verdicts(text), [false, false], text);
 });
 
 test("an invitation is found in Markdown, quotes and escapes", () => {

@@ -151,8 +151,9 @@ addEventListener("storage", ({ key }) => {
   rest();
 });
 addEventListener("hashchange", offerLink);
-addEventListener("beforeunload", (event) => client.bodies.isSending && event.preventDefault());
 addEventListener("online", wake);
+// Waking checks each connection, and so finds the dead ones at once.
+addEventListener("offline", () => client.swarm.isRunning && wake());
 addEventListener("pagehide", () => {
   for (const room of client.rooms.values()) room.sayGoodbye();
   save();

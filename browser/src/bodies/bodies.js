@@ -47,10 +47,10 @@ export class Bodies {
    * Publishes an attachment, and returns its line when the page may be closed: a node has the body, or another page if no
    * node is in the room. The progress reaches the size only then.
    * @param {Room} room
-   * @param {{ name: string, mediaType: string, blob: Blob, original?: boolean }} file
+   * @param {{ name: string, mediaType: string, blob: Blob, original?: boolean, reply?: object }} file
    * @param {OnProgress} onProgress
    */
-  async send(room, { name, mediaType, blob, original }, onProgress) {
+  async send(room, { name, mediaType, blob, original, reply }, onProgress) {
     const { size } = blob, isLabel = (/** @type {string} */ label) => utf8(label).length <= limits.LARGE_LABEL_BYTES;
     refuseUnless(size > 0, "empty", `'${name}' is empty`);
     refuseUnless(size <= limits.LARGE_BYTES, "too_long", `'${name}' has ${size} bytes; a room takes ${limits.LARGE_BYTES / MIB} MiB`);
@@ -63,7 +63,7 @@ export class Bodies {
       const isLeak = !room.access && (hasSecret(name) || hasSecret(new TextDecoder().decode(bytes)));
       refuseUnless(!isLeak, "publish", `'${name}' has an invitation to a private room, and this room is public`);
       const key = room.access ? random(KEY_BYTES) : EMPTY, body = await Body.seal(bytes, key);
-      return await this.#share(room, body, { size, hash: body.hash, key, mediaType, name }, onProgress);
+      return await this.#share(room, body, { size, hash: body.hash, key, mediaType, name }, reply, onProgress);
     } finally {
       this.#sending -= size;
     }
@@ -73,14 +73,15 @@ export class Bodies {
    * @param {Room} room
    * @param {Body} body
    * @param {Reference} reference
+   * @param {object | undefined} reply
    * @param {OnProgress} onProgress
    */
-  async #share(room, body, reference, onProgress) {
+  async #share(room, body, reference, reply, onProgress) {
     const name = nameOf(room.name, body), upload = this.#uploads.get(name) ?? { isTaken: false, active: 0, bytes: 0, onProgress };
     this.#uploads.set(name, upload);
     try {
       await this.#shelf.put(name, body);
-      const line = await room.attach(reference), began = (upload.active = Date.now()), asked = new Set();
+      const line = await room.attach(reference, reply), began = (upload.active = Date.now()), asked = new Set();
       while (!upload.isTaken) {
         const giveUp = Math.min(upload.active + limits.PUBLISH_PATIENCE, began + limits.BODY_PATIENCE_MOST);
         refuseUnless(Date.now() < giveUp && room.topic, "undelivered", `no member has taken '${reference.name}', so others `

@@ -3,7 +3,7 @@ import { readReference } from "../bodies/body.js";
 import { fromBase64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { refuseUnless } from "../tasks.js";
-import { COMMANDS, adviceOn, roomOf, troubleIn } from "./commands.js";
+import { COMMANDS, adviceOn, replyIn, roomOf, troubleIn } from "./commands.js";
 import { Events, inRoom } from "./events.js";
 import { lineState } from "./outbox.js";
 
@@ -79,7 +79,9 @@ export class Backend {
   upload(file, onProgress) {
     return this.#answer("send_large", async () => {
       this.#mustBePeer();
-      const room = roomOf(this.#client, file.room), { id } = await this.#client.bodies.send(room, file, onProgress);
+      const room = roomOf(this.#client, file.room);
+      refuseUnless(!room.isCutOff || !adviceOn(this.#client), "no_peers", "files cannot wait for a connection");
+      const { id } = await this.#client.bodies.send(room, { ...file, reply: replyIn(room, file) }, onProgress);
       return { ...inRoom(room), messageId: hex(id) };
     });
   }

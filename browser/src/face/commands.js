@@ -36,6 +36,7 @@ export function roomOf({ rooms }, name) {
  */
 export function adviceOn({ swarm: { book, connections } }) {
   if (!book.size) return "this page knows no node; paste an invitation";
+  if (!connections.length && navigator.onLine === false) return "this device is offline";
   const failed = !connections.length && [...book.values()].findLast(({ error }) => error);
   return failed ? `no node answers: ${failed.error}` : "";
 }
@@ -67,7 +68,7 @@ function checkText(room, text) {
 }
 
 /** @type {(room: Room, command: Fields) => Fields} */
-function replyIn(room, { replyTo, replyTimeMs = 0 }) {
+export function replyIn(room, { replyTo, replyTimeMs = 0 }) {
   if (replyTo === undefined) return {};
   const isValid = /^[\da-f]{64}$/.test(replyTo) && Number.isSafeInteger(replyTimeMs) && replyTimeMs >= 0;
   refuseUnless(isValid, "bad_value", `'${replyTo}' at '${replyTimeMs}' names no message; give its messageId and timeMs`);

@@ -17,6 +17,8 @@ import { ownersChanged } from "./roster.js";
  * @property {WeakSet<object>} gaps The messages before which a gap was told.
  * @property {Map<string, string | undefined>} members
  * @property {number} since When the page entered it.
+ * @property {number} linked When the page entered it, or was last cut off.
+ * @property {boolean} [wasCutOff]
  * @property {number | undefined} changes Of its roster and its hold.
  * @property {import("./roster.js").Ownership | undefined} ownership
  * @property {number} closedNote When to say that it has not opened.
@@ -48,7 +50,7 @@ export function fieldsOf(room, { author, nick, time, lead, kind, text, large, id
   if (!large) return { ...from, kind: kind === ACTION ? "action" : "text", text, messageId, ...links };
   const { size, mediaType, name } = large, labels = { ...(mediaType && { mediaType }), ...(name && { name }) };
   const reference = base64(writeReference(large));
-  return { event: "large", ...from, subject: ATTACHMENT, size, ...labels, reference, messageId };
+  return { event: "large", ...from, subject: ATTACHMENT, size, ...labels, reference, messageId, ...links };
 }
 
 /**
@@ -71,6 +73,7 @@ const newTold = (room, now) => ({
   gaps: new WeakSet(),
   members: new Map(),
   since: now,
+  linked: now,
   changes: room.access?.changes,
   ownership: room.access?.ownership,
   closedNote: now + limits.ARRIVAL,
@@ -114,8 +117,11 @@ export class Events {
         yield { event: "error", error: "closed", message: `The room '${room.name}' opens when one of its members is connected.` };
       }
       const changes = [...this.#members(room, told)];
-      // Those who answer the page's first announcement have not just come. The interface only has to look again.
-      if (now >= told.since + limits.ARRIVAL) yield* changes;
+      // Members have not left if this page is cut off, nor just come if they answer its first announcement. The interface only
+      // has to look again.
+      if (room.isCutOff || told.wasCutOff) told.linked = now;
+      told.wasCutOff = room.isCutOff;
+      if (now >= told.linked + limits.ARRIVAL) yield* changes;
       else if (changes.length) yield { event: "room_opened", room: room.name };
       yield* this.#lines(room, told);
     }

@@ -110,6 +110,11 @@ export class Room {
     return this.#client.gossip.neighbours(this.topic).filter((connection) => isProven(connection) && this.mayRead(connection));
   }
 
+  /** Whether the page reaches nobody at all, so that it cannot know who is online. */
+  get isCutOff() {
+    return !this.neighbours.length && !this.#client.swarm.connections.length;
+  }
+
   /** Whether the peer of a connection may get messages. */
   mayRead(connection) {
     return !this.access?.bars(connection.peer) || this.#keeping.has(connection);
@@ -250,8 +255,8 @@ export class Room {
   }
 
   /** The same for the reference to a body that the page holds. */
-  attach(reference) {
-    return this.#sayInTurn(packAttachment(reference));
+  attach(reference, reply) {
+    return this.#sayInTurn({ ...packAttachment(reference), ...reply });
   }
 
   /** @returns {Promise<any>} The entry of the log, to which a message of this page is always new. */

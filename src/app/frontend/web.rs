@@ -90,6 +90,7 @@ const FILES: &[(&str, &str, &[u8])] = with_scripts!(
     "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "devices" "dom" "files" "invite" "log"
     "meeting" "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people"
     "photo" "place" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
+    "direct" "drafts" "problems" "reach" "slash" "tray"
 );
 
 /// The subprotocol of the page's WebSocket. The page offers the token as a second subprotocol, `token.HEX`,

@@ -1,6 +1,7 @@
 // The interface of both pages. It speaks to a back end (backend.js) in the JSON of docs/reference/json.md. Each imported part
 // takes hold of its elements in index.html, and of the events that concern it.
 import "./banners.js";
+import "./drafts.js";
 import "./compose.js";
 import "./menu.js";
 import "./network.js";
@@ -40,9 +41,11 @@ export function start(backend) {
   const changes = "room_founded room_opened member_joined member_left member_renamed peer_connected peer_disconnected";
   on(changes + " peer_path listening listening_stopped nat reachability view", batched(look, 100));
   document.addEventListener("visibilitychange", () => {
+    if (document.hidden) emit("leaving");
     seen();
     look();
   });
+  addEventListener("pagehide", () => emit("leaving"));
   backend.listen((event) => emit(event.event, event));
   setTimeout(poll, LOOK);
 }

@@ -28,6 +28,6 @@
  *   rejects with a `message` that says why there is none. Without it, that is this page's own URL, if others reach it.
  */
 
-/** @typedef {{room: string, name: string, mediaType: string, blob: Blob, original?: boolean}} Attachment */
+/** @typedef {{room: string, name: string, mediaType: string, blob: Blob, original?: boolean, replyTo?: string, replyTimeMs?: number}} Attachment */
 
 export {};

@@ -1,44 +1,69 @@
 // What the back end has to say: the state of its connection, questions, standing faults, troubles and notices.
-import { $, button, el, fill, press, reveal, time, toast, write } from "./dom.js";
-import { app, look, on } from "./state.js";
+import { $, button, el, press, reveal, time, toast, write } from "./dom.js";
+import { withNames } from "./names.js";
+import { showProblems, topicOf } from "./problems.js";
+import { app, look, on, redraw } from "./state.js";
 
 const NOTICES = 50;
 /** The latest troubles stay in sight until they end or are closed. */
 const TROUBLES = 3;
+/** Ms after a node's start until an empty room gets advice. */
+const ALONE = 15_000;
+
+/** @type {string[]} */
+let troubles = [];
 
 /**
  * @param {string} text
  * @param {(text: string) => unknown} show
  */
-function notice(text, show = toast) {
-  $("notices").prepend(el("li", time(Date.now()), " ", text));
+function notice(text, show = (text) => toast(withNames(text))) {
+  $("notices").prepend(el("li", time(Date.now()), " ", withNames(text)));
   $("notices").children[NOTICES]?.remove();
   show(text);
 }
 
-/**
- * @param {string} text
- * @param {HTMLElement[]} added The lines that replace an earlier one with this text.
- */
-function alarm(text, added = [el("p", text)]) {
-  const earlier = $("trouble").hidden ? [] : [...$("troubles").children].filter((line) => line.textContent !== text);
-  reveal({ trouble: earlier.length + added.length });
-  $("troubles").replaceChildren(...[...earlier, ...added].slice(-TROUBLES));
+/** Shows each problem once: as a fault, or else as a trouble, or else as advice. */
+function draw() {
+  const { me, room } = app;
+  /** @type {string[]} */
+  const faults = (me.faults || []).map((/** @type {{message: string}} */ { message }) => message);
+  /** @type {(messages: string[], message: string) => boolean} */
+  const covers = (messages, message) => messages.some((other) => topicOf(other) === topicOf(message));
+  troubles = troubles.filter((message) => !covers(faults, message));
+  const advice = me.advice && !covers([...faults, ...troubles], me.advice) ? [me.advice] : [];
+  // A node that has peers lacks nothing but guests, and a roster's other devices may just be off.
+  const isAlone = room && !room.peer && !room.members.length && !room.roster?.devices[1] && !me.connections && me.uptimeMs > ALONE;
+  showProblems("faults", faults, true);
+  showProblems("troubles", troubles);
+  showProblems("advice", isAlone && app.isLinked ? advice : [], true);
+  const isWell = /^(nothing to do|others use this relay)/.test(me.advice);
+  showProblems("verdict", advice, true);
+  $("advised").classList.toggle("well", isWell);
+  reveal({ faulty: faults.length, trouble: troubles.length, advised: advice.length });
 }
 
-press("dismiss", () => reveal({ trouble: false }));
-// A standing fault stays in sight until it ends, unless a trouble says the same.
-on("looked", () => {
-  const told = $("trouble").hidden ? [] : [...$("troubles").children].map((line) => line.textContent);
-  /** @type {{message: string}[]} */
-  const faults = app.me.faults || [];
-  const lines = faults.flatMap(({ message }) => told.includes(message) ? [] : el("p", message));
-  fill("faults", lines);
-  reveal({ faulty: lines.length });
-});
+/**
+ * @param {(message: string) => unknown} hasEnded
+ * @param {string[]} added
+ */
+function changeTroubles(hasEnded, ...added) {
+  troubles = [...troubles.filter((message) => !hasEnded(message)), ...added].slice(-TROUBLES);
+  draw();
+}
+
+/** @param {string} text */
+const alarm = (text) => changeTroubles((message) => topicOf(message) === topicOf(text), text);
+
+press("dismiss", () => changeTroubles(() => true));
+on("draw", draw);
+on("peer_connected", ({ peerId, addr }) => changeTroubles((message) => message.startsWith("no connection to")
+  && (topicOf(message).endsWith(peerId) || (addr + "/").startsWith(topicOf(message) + "/"))));
 on("link", ({ state, text, retry }) => {
   write("state", text);
   $("link").dataset.state = state;
+  app.isLinked = state === "on";
+  redraw();
   reveal({ now: retry });
   press("now", retry);
 });
@@ -54,8 +79,8 @@ on("question", ({ text, code, yes, no, answer }) => {
 });
 // The page asks about the DHT instead of naming its option.
 on("error", ({ error, message }) =>
-  notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : toast));
+  notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : undefined));
 on("owners_changed", ({ message }) => notice(message, alarm));
-on("trouble_ended", ({ message }) => alarm(message, []));
+on("trouble_ended", ({ message }) => changeTroubles((other) => other === message));
 on("lagged", ({ missed }) => notice(`This page was too slow and missed ${missed} events`));
 on("stopped", () => notice("The node has ended"));

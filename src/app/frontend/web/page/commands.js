@@ -2,12 +2,13 @@
 import { $, isSure, press, submit, toast } from "./dom.js";
 import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
-import { talkWith, tell } from "./messages.js";
+import { givenName } from "./names.js";
 import { post } from "./outbox.js";
-import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
+import { findInvitation, hasLines, loneInvitation, pairingRefusal, refusal, watchPastes } from "./privacy.js";
 import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
-import { app, ask, can, emit, look, rooms, want } from "./state.js";
+import { app, ask, can, look, rooms, want } from "./state.js";
+import { sendStaged } from "./tray.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -36,8 +37,19 @@ async function leave(words = "") {
   if (!mustAsk || await isSure(question, "Leave")) return want("leave", { room });
 }
 
-/** @param {string} nick */
-const rename = (nick) => refusal(nick) || want("nick", { nick: nick.trim() });
+/**
+ * Changes the nickname. That has no effect in a room whose roster names this device.
+ * @param {string} nick
+ */
+function rename(nick) {
+  const name = givenName(app.room);
+  if (name) return `Not changed: in ${app.room?.name} you are ${name}. Only an owner can change that, with /rename`;
+  return refusal(nick) || want("nick", { nick: nick.trim() }, () => {
+    const others = [...rooms.values()].filter(givenName).map((room) => `${givenName(room)} in ${room.name}`);
+    if (others.length) toast(`You stay ${others.join(", ")}. Only an owner can change that.`);
+    look();
+  });
+}
 
 /** @param {string} addr */
 const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }, () => toast("Dialling …"));
@@ -47,43 +59,39 @@ const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }
  * @param {Fields} fields
  * @param {(answer: Fields) => any} then
  */
-async function direct(fields, then) {
+export async function direct(fields, then) {
   const answer = await ask("direct", fields), { error, why } = answer;
   if (error === "not_stored" || error === "undelivered") return void toast(why);
   return why ?? then(answer);
 }
 
-/** @param {string} text */
-function send(text, kind = "text") {
+/**
+ * Sends a text after the files in the tray, and only if they have left.
+ * @param {string} text It may be empty if there are files.
+ */
+export function send(text, kind = "text") {
   const { room } = app;
+  if (!room) return NO_ROOM;
+  const { peer } = room;
+  if (peer && app.browsers.has(peer.peerId)) return "Not sent: this member uses the member page, which has no direct messages. Write in a room";
+  if (peer && kind !== "text") return "/me works in rooms only";
   const sent = () => {
-    if (room) room.mark = undefined;
+    room.mark = undefined;
     toEnd();
   };
-  if (!room) return NO_ROOM;
-  if (room.peer) return kind === "text" ? direct({ peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
-  return withTarget(room, async (item) =>
-    (await post("send", room, { kind, text, replyTo: item?.messageId, replyTimeMs: item?.timeMs })) ?? void sent());
+  return withTarget(room, async (item) => {
+    const reply = { replyTo: item?.messageId, replyTimeMs: item?.timeMs };
+    const why = kind === "text" ? await sendStaged(room, text, reply) : undefined;
+    if (why || !text) return why;
+    return peer ? direct({ peerId: peer.peerId, text }, sent) : (await post("send", room, { kind, text, ...reply })) ?? sent();
+  });
 }
-
-/** @param {string} rest */
-function msg(rest) {
-  const [, nick, text] = /^(\S+)\s+([^]+)$/.exec(rest) || [];
-  if (!can("direct")) return "Not sent: this page has no direct messages; use a node for them";
-  if (!text) return "name the peer and the text: /msg NAME TEXT";
-  return direct({ nick, text }, (answer) => enter(talkWith(answer).name));
-}
-
-const pair = (words = "") => want(undefined, { slash: "/pair " + words }, (answer) => {
-  view("people");
-  emit("pairing_begun", answer);
-});
 
 /**
  * @param {string} words Any of a room, `--as NAME`, `--once` and `--for TIME`.
  * @param {string} [role]
  */
-function inviteBy(words, role) {
+export function inviteBy(words, role) {
   const take = (pattern) => {
     const [option = "", value] = pattern.exec(words) || [];
     words = words.replace(option, "");
@@ -95,80 +103,60 @@ function inviteBy(words, role) {
   return role && !room ? "name the room: /private ROOM" : invite(room || app.room?.name, role, name, { once, validFor });
 }
 
-/** @param {string} [room] */
-export const makeCode = (room) => want("recovery_code", { room: room || app.room?.name }, (answer) => emit("recovery_code", answer));
-
 const diagnose = () => {
   $("node").open = true;
   view("net");
 };
 
 /**
- * The commands that change the view, or are not for a page: what to do with words behind them, and what without. A node
- * reads all others by its own table, frontend/commands/table.rs.
- * @type {Record<string, (((words: string) => any) | null)[]>}
+ * `known` has for each command what to do with words behind it, and what without. `other` gets all other lines. The node's
+ * page extends both in slash.js.
+ * @type {{known: Record<string, (((words: string) => any) | null)[]>, other: (slash: string, word: string) => any}}
  */
-const commands = {
-  join: [join],
-  nick: [rename],
-  me: [(text) => send(text, "action")],
-  msg: [msg],
-  connect: [connect],
-  pair: [pair, pair],
-  send: [null, () => "a page sends files by the button beside this field"],
-  leave: [leave, () => leave()],
-  invite: [inviteBy, inviteBy],
-  private: [(words) => inviteBy(words, "member")],
-  "recovery-code": [makeCode, makeCode],
-  peers: [null, diagnose],
+export const commands = {
+  known: {
+    join: [join],
+    nick: [rename],
+    me: [(text) => send(text, "action")],
+    msg: [() => "Not sent: this page has no direct messages; use a node for them"],
+    connect: [connect],
+    leave: [leave, () => leave()],
+    invite: [inviteBy, inviteBy],
+    peers: [null, diagnose],
+  },
+  other: (slash) => `'${slash}' is none of /join ROOM, /nick NAME, /me TEXT, /connect ADDRESS, /invite, /leave`,
 };
-
-/**
- * Has the node read a line and word the answer, as for a terminal.
- * @param {string} slash
- * @param {string} word
- */
-function typed(slash, word) {
-  if (!can("slash")) return `'${slash}' is none of /join ROOM, /nick NAME, /me TEXT, /connect ADDRESS, /invite, /leave`;
-  if (/^(q|quit|exit)$/.test(word)) {
-    return "/quit would end the node for everybody who uses it: close this page instead, or run 'warren quit'";
-  }
-  return want(undefined, { slash, outbox: true, room: app.room?.peer ? undefined : app.room?.name }, ({ shown }) => {
-    if (shown) tell(shown);
-    look();
-  });
-}
 
 const isPaste = watchPastes($("text"));
 
-/** @param {string} text */
-export function say(text) {
+/**
+ * @param {string} text
+ * @param {boolean} isConfirmed The user has answered that the text is not the secret which it resembles.
+ */
+export function say(text, isConfirmed) {
   const peer = app.room?.peer;
   const isEdit = app.room?.target?.isEdit;
-  // Without the check character: a mistyped code shows nearly all of the right one.
-  const hasCode = /(^|\s)(?=\S*[g-z])([a-z\d]{4}-){3}[a-z\d]{4}(?![\w-])/i.test(text);
-  if (hasCode && (isEdit || !/^\/(pair|msg)\s/.test(text)) && !peer) {
-    return "Not sent: this looks like a pairing code. /pair CODE pairs. If it is something else, put it in quotes";
-  }
-  if (app.room && isEdit) return refusal(text) || saveEdit(app.room, text);
+  const leak = !peer && (isEdit || !/^\/(pair|msg)\s/.test(text)) && pairingRefusal(text, isConfirmed);
+  if (leak) return leak;
+  const secret = refusal(text, isConfirmed);
+  if (app.room && isEdit) return secret || saveEdit(app.room, text);
   if (loneInvitation(text) && !text.startsWith("//")) return join(text);
   if (isPaste(text)) {
     // As a text it would reach the room, which its author did not mean.
-    if (!/^\s*\/msg\s/.test(text)) return refusal(text) || send(text);
+    if (!/^\s*\/msg\s/.test(text)) return secret || send(text);
     return "Not sent: a pasted /msg is not run. Type /msg NAME, and paste the text behind it";
   }
   const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
   // An invitation is passed on only to one peer, and only on purpose.
   const isMeant = word === "join" || word === "msg" || (word === "revoke" && can("slash")) || (peer && text.startsWith("//"));
-  const why = !isMeant && refusal(text);
-  if (why) return why + (can("direct") ? ". /msg NAME TEXT passes an invitation to one peer" : "");
+  if (secret && !isMeant) return secret + (can("direct") ? ". /msg NAME TEXT passes an invitation to one peer" : "");
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
-  const [given, bare] = Object.hasOwn(commands, word) ? commands[word] : [];
+  const [given, bare] = Object.hasOwn(commands.known, word) ? commands.known[word] : [];
   if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
   if (peer && (/^(re(move|name|voke|ply)|edit|delete)$/.test(word) || (!rest && /^(leave|invite|history|members|recovery-code)$/.test(word)))) {
     return `/${word} works in rooms only`;
   }
-  return given && rest ? given(rest) : bare ? bare("") : typed(text, word);
+  return given && rest ? given(rest) : bare ? bare("") : commands.other(text, word);
 }
 
 submit("join", "room", (room) => join(room.trim()));

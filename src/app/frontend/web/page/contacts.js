@@ -1,5 +1,6 @@
 // Contacts and muted peers, and what the user can do about them and about members. Only the node's page has this part.
 import { $, button, complain, el, fill, iconButton, isSure, list, reveal, submit } from "./dom.js";
+import { noteBrowsers } from "./direct.js";
 import { chooseFile } from "./files.js";
 import { talkWith } from "./messages.js";
 import { removals } from "./owning.js";
@@ -12,12 +13,13 @@ import { app, ask, emit, on, want } from "./state.js";
 
 /** @type {Fields[]} Contacts, and other peers and rooms that have rights. */
 let holders = [];
-/** @type {{peer: Fields, room?: Room, isBrowser?: boolean}} Whom the dialog is about, and in which room. */
+/** @type {{peer: Fields, room?: Room}} Whom the dialog is about, and in which room. */
 let chosen = { peer: {} };
 
 function drawPerson() {
-  const { peer, room, isBrowser } = chosen;
+  const { peer, room } = chosen;
   const { peerId } = peer;
+  const isBrowser = app.browsers.has(peerId);
   const holder = holders.find((other) => keyOf(other) === keyOf(peer));
   const { name, rights = [], configured = [], expiring = [], expired = [] } = holder || {};
   const choice = (text, act, className = "") => button(text + keyOf(peer) + room?.name, () => {
@@ -64,15 +66,13 @@ on("person", async ({ peer, room }) => {
   chosen = { peer, room };
   complain("right");
   drawPerson();
-  const { peers = [] } = await ask("peers");
-  const isBrowser = peers.some(({ peerId, agent }) => peerId === peer.peerId && agent?.startsWith("warren-page/"));
-  if (!isBrowser || chosen.peer !== peer) return;
-  chosen.isBrowser = true;
+  noteBrowsers((await ask("peers")).peers);
   drawPerson();
 });
 on("looked", async () => {
   const answers = await Promise.all([ask("contacts"), ask("muted")]);
   holders = answers[0].peers || [];
+  app.contacts = holders.map(({ peerId, name }) => ({ peerId, nick: name }));
   app.muted = answers[1].muted || [];
   drawContacts();
   emit("members");

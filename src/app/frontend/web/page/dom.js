@@ -19,7 +19,7 @@ export function complain(id, why = "") {
  * Has a form do something with the text of its field, which stays there if that fails.
  * @param {string} form
  * @param {string} id
- * @param {(text: string) => any} act Returns the error, if there is one.
+ * @param {(text: string, event: SubmitEvent) => any} act Returns the error, if there is one.
  */
 export function submit(form, id, act) {
   const field = $(id);
@@ -30,7 +30,7 @@ export function submit(form, id, act) {
     if (!text.trim()) return;
     field.value = "";
     field.dispatchEvent(new Event("input"));
-    const why = await act(text);
+    const why = await act(text, event);
     // Unless the user is typing the next one.
     if (why && !field.value) field.value = text;
     field.dispatchEvent(new Event("change"));
@@ -47,6 +47,21 @@ export function stored(name, value) {
   try {
     if (value) localStorage.setItem(name, value);
     return localStorage.getItem(name);
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Like `stored`, for any value that JSON can hold. It outlasts a reload, but not the tab.
+ * @param {string} name
+ * @param {unknown} [value]
+ * @returns {any}
+ */
+export function storedInTab(name, value) {
+  try {
+    if (value) sessionStorage.setItem(name, JSON.stringify(value));
+    return JSON.parse(sessionStorage.getItem(name) || "");
   } catch {
     return null;
   }

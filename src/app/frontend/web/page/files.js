@@ -1,10 +1,11 @@
 // Files between this node and one peer.
 import { save, urlOf } from "./attachments.js";
 import { readParts, writeParts } from "./bytes.js";
-import { $, button, el, icon, list, sized, toast, write } from "./dom.js";
-import { fileName, label } from "./names.js";
+import { $, button, el, fill, icon, list, press, reveal, sized, storedInTab, toast, write } from "./dom.js";
+import { unsentFiles } from "./drafts.js";
+import { deviceLabel, fileName, label, withNames } from "./names.js";
 import { view } from "./rooms.js";
-import { app, ask, emit, on, want } from "./state.js";
+import { app, ask, emit, on, rooms, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -12,11 +13,17 @@ import { app, ask, emit, on, want } from "./state.js";
 const SAVING = 60_000;
 /** Ms between two requests for the list while a transfer runs. A transfer that stalls sends no event with its falling rate. */
 const REFRESH = 5000;
+/** Peers to choose from, as many as a room lists. Any other is chosen among the members or the contacts. */
+const RECEIVERS = 512;
 
 /** @type {Map<number, Fields>} By their number. */
 let transfers = new Map();
 /** @type {Map<number, number>} The bytes of each download that this page has so far. */
 const downloads = new Map();
+/** @type {Map<number, string>} The names of the files that this page is copying to the node. */
+const uploads = new Map();
+/** @type {Map<number, string>} The same for copies that a reload or a lost connection has broken off. The node would wait for the rest. */
+const broken = new Map(storedInTab("uploads"));
 let receiver = "";
 
 /**
@@ -32,12 +39,16 @@ export async function sendFile(peerId, name, blob, onProgress) {
     update(file);
     return file;
   };
-  const { transfer } = await step({ cmd: "send_copy", peerId, name, size: blob.size });
+  const { transfer, name: listedName } = await step({ cmd: "send_copy", peerId, name, size: blob.size });
+  uploads.set(transfer, listedName);
   try {
     await writeParts(blob, (bytes) => step({ cmd: "upload", transfer, bytes }), onProgress);
   } catch (error) {
-    ask("cancel_file", { transfer });
+    broken.set(transfer, listedName);
+    refresh();
     throw error;
+  } finally {
+    uploads.delete(transfer);
   }
 }
 
@@ -71,7 +82,7 @@ async function download(file) {
  * A cause or an error without the advice that is meant for a shell.
  * @param {string} text
  */
-const plain = (text) => text
+const plain = (text) => withNames(text)
   .replace(/on that machine, type [^;]*/, "its owner can pair with this node, under Contacts")
   .split("; ").filter((part, i) => !i || !/ --\w|'warren /.test(part)).join("; ");
 
@@ -113,7 +124,8 @@ function rowOf(file) {
   const isOffer = isOffered(file);
   const isHere = isInbound && state === "done";
   const isLoading = downloads.has(transfer);
-  const usual = isHere ? "saved as " + path : cause ? `${state} (${plain(cause)})` : state;
+  const usual = isHere ? "saved as " + path : cause ? `${state} (${plain(cause)})`
+    : state === "preparing" ? "being copied to the node" : state;
   const how = !file.partial ? usual : isInbound ? `saved as ${path}; it ${cause}` : cause;
   const action = (text, key, act = () => want(key, { transfer })) =>
     button(key, act, text, { ariaLabel: `${text} ${name}` });
@@ -142,6 +154,21 @@ function draw() {
   write("offers-count", offers ? String(offers) : "");
 }
 
+/** Offers the contacts, and the members who are online or were seen. A browser takes no files. */
+function drawReceivers() {
+  if (document.body.dataset.view !== "files") return;
+  /** @type {Fields[]} */
+  const members = [...rooms.values()].flatMap(({ name, members, known }) =>
+    [...known.values(), ...members].map((peer) => ({ ...peer, room: name })));
+  const peers = new Map([...members, ...app.contacts].map((peer) => [peer.peerId, peer]));
+  const receivers = [...peers.values()].filter(({ peerId }) => peerId && peerId !== app.me.peerId && !app.browsers.has(peerId));
+  const options = receivers.slice(0, RECEIVERS).map((peer) => el("option", deviceLabel(peer), { value: peer.peerId }));
+  const { value } = $("receiver");
+  fill("receiver", options.sort((one, other) => one.text.localeCompare(other.text)));
+  if (options.some((option) => option.value === value)) $("receiver").value = value;
+  reveal({ receivers: options.length, "no-receivers": !options.length });
+}
+
 /** @param {Fields} file */
 function update(file) {
   transfers.set(file.transfer, file);
@@ -152,12 +179,19 @@ $("file").onchange = async ({ target }) => {
   const [peerId, files] = [receiver, [...target.files]];
   target.value = "";
   view("files");
+  for (const file of files) unsentFiles.add(file);
   for (const file of files) {
     await sendFile(peerId, file.name, file).catch(({ message }) => {
       emit("error", { error: "trouble", message: `${file.name} was not sent: ${plain(message)}` });
     });
+    unsentFiles.delete(file);
   }
 };
+press("send-file", () => chooseFile($("receiver").value));
+on("leaving", () => storedInTab("uploads", [...uploads, ...broken]));
+// A tab that is closed cannot do this at its next start.
+addEventListener("pagehide", () => uploads.forEach((_, transfer) => ask("cancel_file", { transfer })));
+on("view draw", drawReceivers);
 on("file_progress", update);
 on("file", (file) => {
   update(file);
@@ -173,5 +207,9 @@ async function refresh() {
   if (!files) return;
   $("to-files").hidden = false;
   transfers = new Map(files.map((file) => [file.transfer, file]));
+  for (const { transfer, name, state } of files) {
+    if (state === "preparing" && broken.get(transfer) === name) ask("cancel_file", { transfer });
+  }
+  broken.clear();
   draw();
 }

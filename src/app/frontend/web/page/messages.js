@@ -124,7 +124,7 @@ function placeOf(items, item) {
  * @param {Fields} item
  * @param {number} [readMs] For one that was said earlier: until when the room was read. It gets its place by its time.
  */
-function add(room, item, readMs) {
+export function add(room, item, readMs) {
   const { items } = room;
   const isLive = readMs === undefined;
   const known = item.messageId && items.find((other) => isSame(other, item));
@@ -244,23 +244,6 @@ export function talkWith({ peerId, nick, nickTaken }) {
   return room;
 }
 
-const STATES = { sent: "sent", held: "in the mailbox", delivered: "delivered", expired: "not delivered" };
-
-/**
- * Adds a direct message that was received, or one of this node with its state.
- * @param {Fields} event
- * @param {number} [readMs]
- */
-function addDirect(event, readMs) {
-  const room = talkWith(event);
-  const fate = STATES[event.state];
-  const own = fate && { peerId: app.me.peerId, nick: app.me.nick, nickTaken: false, isOwn: true };
-  add(room, { ...event, ...own }, readMs);
-  Object.assign(room.items.find(({ messageId }) => messageId === event.messageId) || {}, { fate });
-  redraw();
-}
-
-on("direct direct_state", addDirect);
 on("message said large", async (event) => {
   if (event.event === "large" && event.subject !== "attachment") return;
   if (!rooms.has(event.room)) await look();
@@ -292,15 +275,12 @@ on("member_joined member_left member_renamed", (event) => {
   const member = event.nick ? event : { ...known, ...event };
   meet(room, member);
   if (event.event === "member_renamed" && known?.nick === event.nick) return;
-  const what = { member_joined: "is here", member_left: "left" }[event.event];
+  const what = { member_joined: "is here", member_left: event.reason === "failure" ? "no longer answers" : "left" }[event.event];
   add(room, { note: what || `is the name of ${short(event.peerId)} now`, member, timeMs: Date.now() });
 });
 on("looked", () => rooms.forEach((room) => room.refresh || remember(room)));
-on("started lagged", async () => {
+on("started lagged", () => {
   rooms.forEach(remember);
-  await look();
-  const { messages } = await ask("inbox", { peek: true });
-  app.hasMail = Boolean(messages);
-  for (const event of messages || []) addDirect(event, Infinity);
+  look();
 });
 on("shown view", seen);

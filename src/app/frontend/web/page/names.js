@@ -1,7 +1,7 @@
 // How peers are named and coloured, so that nobody passes for another.
 import { el } from "./dom.js";
-import { lookOf } from "./privacy.js";
-import { rooms } from "./state.js";
+import { PEER_ID, lookOf } from "./privacy.js";
+import { app, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -71,6 +71,32 @@ export function label(peer) {
  * @param {Fields} peer
  */
 export const deviceLabel = (peer) => listed(peer).name || label(peer);
+
+/**
+ * The name of a peer, or an empty text if the page knows none.
+ * @param {string} peerId
+ */
+export function peerName(peerId) {
+  /** @type {Fields[]} */
+  const inRooms = [...rooms.values()].flatMap(({ name, members, known, named }) =>
+    [...named?.values() ?? [], ...members, ...known.values()].map((peer) => ({ ...peer, room: name })));
+  const peer = [...app.contacts, ...inRooms, ...app.peers].find((peer) => peer.peerId === peerId && (peer.nick || peer.name));
+  return peer ? deviceLabel(peer) : "";
+}
+
+/**
+ * A sentence of the back end with names in place of peer IDs. An ID stays in an address, and in a command that the user may copy.
+ * @param {string} text
+ */
+export const withNames = (text) => text.replace(RegExp(`'warren [^']*'|(?<!/)${PEER_ID.source}`, "g"),
+  (word, isPeerId) => (isPeerId ? peerName(word) || short(word) : word));
+
+/**
+ * The user's name in a room whose roster has one. It counts there instead of the nickname.
+ * @param {Room} [room]
+ * @returns {string | undefined}
+ */
+export const givenName = (room) => room?.named?.get(app.me.peerId)?.person;
 
 /**
  * A name as elements.

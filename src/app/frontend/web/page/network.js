@@ -1,7 +1,7 @@
-// The network view: advice, the NAT, each peer with its path and traffic, and the addresses.
-import { button, copy, drawing, el, fill, list, reveal, sentence, sized, write } from "./dom.js";
-import { card, label } from "./names.js";
-import { app, ask, on } from "./state.js";
+// The network view: each peer with its path and traffic, and the addresses.
+import { button, copy, drawing, el, fill, list, reveal, sized } from "./dom.js";
+import { card, label, peerName, short } from "./names.js";
+import { app, ask, emit, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -12,18 +12,8 @@ const WATCHED = 32;
 const SPAN = 300_000;
 const SAMPLE = 900;
 
-const VERDICTS = {
-  reachable: "Peers can dial this node.",
-  partly: "Peers can dial this node by IPv6 only.",
-  unreachable: "Peers cannot dial this node; they connect through relays.",
-  unknown: "No peer has tried to dial this node yet.",
-};
-const HOSTS = { bootstrap: "Bootstrap peer", relay: "Relay", stun: "STUN server" };
-
 /** @type {Map<string, number[][]>} Time, bytes in and bytes out, by peer ID. The node's own are its totals. */
 let samples = new Map();
-/** @type {Fields[]} */
-let peers = [];
 
 /** @param {Fields[]} counters */
 function sample(counters) {
@@ -54,7 +44,7 @@ function traffic({ peerId }) {
 }
 
 /** @param {string} peerId */
-const nameOf = (peerId) => label(peers.find((peer) => peer.peerId === peerId) || { peerId });
+const nameOf = (peerId) => peerName(peerId) || short(peerId);
 
 /** @param {Fields} peer */
 function rowOf(peer) {
@@ -68,19 +58,15 @@ function rowOf(peer) {
   return el("div.card", ...card(peer, rtt + way + by), traffic(peer));
 }
 
-/**
- * A duration in its largest unit.
- * @param {number} ms
- */
-function lasting(ms) {
-  const step = [6e4, 36e5].filter((size) => ms >= 2 * size).length;
-  return `${Math.round(ms / 1e3 / 60 ** step)} ${["s", "min", "h"][step]}`;
-}
+/** @type {(name: string, ...values: unknown[]) => HTMLElement[]} */
+export const fact = (name, ...values) => (values.length ? [el("dt", name), ...values.map((value) => el("dd", value))] : []);
 
 /** @param {Fields} nat */
-function drawFacts({ nats = [], relays = [] }) {
-  const { peerId, named = [], external = [], listening = [] } = app.me;
-  const fact = (name, ...values) => (values.length ? [el("dt", name), ...values.map((value) => el("dd", value))] : []);
+function drawFacts(nat) {
+  const { peerId, external = [], listening = [] } = app.me;
+  /** @type {HTMLElement[]} Those that reach.js adds. */
+  const facts = [];
+  emit("facts", { nat, facts });
   const copied = (text) => {
     const code = el("code", text);
     return el("div.row", code, button(text, () => copy(code), "Copy", { ariaLabel: "Copy " + text }));
@@ -88,31 +74,26 @@ function drawFacts({ nats = [], relays = [] }) {
   // With the peer ID, as another node needs it.
   const full = (addr) => copied(addr.includes("/p2p/" + peerId) ? addr : `${addr}/p2p/${peerId}`);
   fill("facts", [
-    ...named.flatMap(({ kind, addr, state, forMs, error, nextTryMs }) => fact(HOSTS[kind], addr,
-      `${state} for ${lasting(forMs)}` + (nextTryMs >= 0 ? ", next try in " + lasting(nextTryMs) : "")
-      + (error ? ": " + error : ""))),
+    ...facts,
     ...fact("Peer ID", copied(peerId)),
-    ...nats.flatMap(({ family, mapping, filtering, ports }) =>
-      fact("NAT, " + family, `mapping ${mapping}, filtering ${filtering}, ports ${ports}`)),
-    ...fact("Reservations at relays", ...relays.map(nameOf)),
+    ...fact("Reservations at relays", ...(nat.relays || []).map(nameOf)),
     ...fact("External addresses", ...external.map(full)),
     ...fact("Listen addresses", ...listening.map(full)),
-    ...peers.slice(0, SHOWN).flatMap((peer) => fact("Addresses of " + label(peer), ...peer.addrs || [])),
+    ...app.peers.slice(0, SHOWN).flatMap((peer) => fact("Addresses of " + label(peer), ...peer.addrs || [])),
   ]);
 }
 
 on("looked", async () => {
   const { me } = app;
   const isOpen = document.body.dataset.view === "net";
-  peers = ((isOpen || me.connections <= WATCHED) && (await ask("peers")).peers) || [];
+  const peers = ((isOpen || me.connections <= WATCHED) && (await ask("peers")).peers) || [];
+  app.peers = peers;
+  emit("peers");
   sample([me, ...peers]);
   if (!isOpen) return;
   const nat = await ask("nat");
-  const reach = (nat.nats || []).map(({ family, reach }) => sentence(`${family}: ${reach}`));
-  write("verdict", me.advice ? sentence(me.advice) : "");
-  write("reach", [VERDICTS[nat.verdict], ...reach].join(" "));
   fill("total", [traffic(me)]);
-  reveal({ advised: me.advice, reached: nat.verdict, measured: samples.has(me.peerId) });
+  reveal({ measured: samples.has(me.peerId) });
   list("peerlist", peers.slice(0, SHOWN).map(rowOf), "No peer is connected yet. Send an invitation to one.");
   drawFacts(nat);
 });

@@ -2,12 +2,16 @@
 import { start } from "./app.js";
 import "./contacts.js";
 import "./devices.js";
+import "./direct.js";
 import "./meeting.js";
+import "./reach.js";
 import "./search.js";
+import "./slash.js";
 import { readParts, writeParts } from "./bytes.js";
-import { $, complain, stored, submit } from "./dom.js";
+import { $, complain, reveal, stored, submit } from "./dom.js";
 import { sendFile } from "./files.js";
 import { forgetHash, hasForeignHash } from "./place.js";
+import { app, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -38,9 +42,8 @@ function takeToken(text) {
 }
 
 function takeHash() {
-  if (!hasForeignHash()) return;
-  takeToken(location.hash);
-  forgetHash();
+  takeToken(hasForeignHash() ? location.hash : "");
+  if (hasForeignHash()) forgetHash();
 }
 
 const withToken = () => ({ headers: { authorization: "Bearer " + token } });
@@ -78,7 +81,7 @@ async function lost(wasUp) {
   socket = null;
   for (const done of asks.values()) done({ message: "the node is gone, and may have done this" });
   asks.clear();
-  let why = "The node does not answer";
+  let why = navigator.onLine ? "The node does not answer" : "This device is offline";
   if (!wasUp) {
     // Browsers do not report why a WebSocket was refused, but the response to a plain request shows it.
     const answer = await fetch("/ws", withToken()).catch(() => null);
@@ -144,6 +147,11 @@ start({
   },
 });
 
+on("draw", () => {
+  const { me, room } = app;
+  const isOnDisk = me.histories?.some((/** @type {Fields} */ history) => history.room === room?.name && history.onDisk);
+  reveal({ forgetful: room && !room.peer && !isOnDisk });
+});
 submit("ask", "token", (text) => {
   if (!takeToken(text)) return "A token has 40 digits and letters from a to f. Copy the whole URL.";
   open();
@@ -151,6 +159,12 @@ submit("ask", "token", (text) => {
 addEventListener("hashchange", () => {
   takeHash();
   if (!socket) open();
+});
+// A dead connection may stay open for minutes. One to this machine outlasts the network.
+addEventListener("offline", () => {
+  if (!socket || /^(localhost|127\.|\[::1])/.test(location.hostname)) return;
+  socket.close();
+  lost(true);
 });
 addEventListener("online", () => socket || open());
 takeHash();

@@ -1,5 +1,5 @@
 // The user's lines that no other member has yet, and the marks that say so: docs/use/editing.md.
-import { el, icon, sentence, toast, write } from "./dom.js";
+import { el, icon, sentence, stored, toast, write } from "./dom.js";
 import { app, ask, on, redraw, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -7,11 +7,20 @@ import { app, ask, on, redraw, rooms } from "./state.js";
 
 /** Deliveries that are remembered: more than a room keeps items. */
 const DELIVERIES = 1000;
+/** Digits of a message's ID that are remembered. Its 64 bits tell the user's own messages apart. */
+const ID_DIGITS = 16;
 
 /** @type {Map<string, Fields>} By `outboxId`, the oldest first. */
 const waiting = new Map();
-/** @type {Set<string>} The IDs of the messages that were delivered while this page was open. */
-const delivered = new Set();
+/** @type {Set<string>} The beginnings of the IDs of delivered messages, the oldest first. The browser keeps them. */
+let delivered = new Set();
+
+/** Joins the deliveries with those that the browser has kept, perhaps for another tab. */
+function keepDeliveries() {
+  const name = "delivered " + app.backend.kind;
+  delivered = new Set([...new Set([...stored(name)?.split(" ") ?? [], ...delivered])].slice(-DELIVERIES));
+  stored(name, [...delivered].join(" "));
+}
 
 /** @type {(room?: Room) => Fields[]} */
 const waitingIn = (room) => [...waiting.values()].filter((line) => line.room === room?.name && Boolean(line.private) === (room?.kind === "private"));
@@ -37,7 +46,7 @@ export function unsaid(room) {
 export function stateOf({ isOwn, deleted, outboxId, messageId }) {
   if (!isOwn) return;
   if (outboxId || [...waiting.values()].some((line) => (line.corrects || line.messageId) === messageId)) return "waiting";
-  if (delivered.has(messageId) && !deleted) return "delivered";
+  if (delivered.has(messageId?.slice(0, ID_DIGITS)) && !deleted) return "delivered";
 }
 
 export const MEANINGS = { waiting: "No other member has it yet", delivered: "Another member has it" };
@@ -68,10 +77,11 @@ on("line_state", (line) => {
   if (room && formerId && formerId !== messageId) room.items = room.items.filter((item) => item.messageId !== formerId);
   if (state === "waiting") waiting.set(outboxId, line);
   else waiting.delete(outboxId);
-  if (state === "delivered" && messageId) delivered.add(line.corrects || messageId);
+  if (state === "delivered" && messageId) delivered.add((line.corrects || messageId).slice(0, ID_DIGITS));
   if (delivered.size > DELIVERIES) delivered.delete([...delivered][0]);
   redraw();
 });
+on("started leaving", keepDeliveries);
 on("started lagged", async () => {
   const { lines } = await ask("outbox");
   if (!lines) return;

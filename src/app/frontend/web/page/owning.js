@@ -1,10 +1,10 @@
 // What the owner of a private room does: founding, inviting a person, removing, and making the recovery code.
-import { makeCode } from "./commands.js";
 import { $, isSure, press, reveal, submit } from "./dom.js";
 import { invite } from "./invite.js";
 import { tell } from "./messages.js";
 import { label, listed } from "./names.js";
 import { refusal } from "./privacy.js";
+import { makeCode } from "./slash.js";
 import { app, ask, emit, look, on, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -66,12 +66,27 @@ submit("named", "guest", async (name) => {
   return why;
 });
 press("make-recovery", () => makeCode());
-on("recovery_code", ({ room, code }) => {
-  const text = `This is the recovery code of ${room}. It is shown only once: write it down, and keep it away from your devices. `
-    + "Whoever has it can take the room with 'warren recover', also from a thief.";
-  emit("question", { text, code, yes: "I have written it down", answer: look });
-  look();
-});
+/**
+ * Shows a recovery code that has no effect yet. If the page ends before the user confirms it, another can be made.
+ * @param {Fields} preview
+ */
+function offerCode({ room, code }) {
+  const text = `This will be the recovery code of ${room}. Write it down, and keep it away from your devices: it is stored nowhere, `
+    + "and works only after you confirm it here. Whoever has it can take the room with 'warren recover', also from a thief.";
+  /** @param {boolean} isYes */
+  const answer = async (isYes) => {
+    if (!isYes) return "The code is void. To make another, open Members.";
+    const { why, error, notStored } = await ask("recovery_code", { room, code });
+    // The node may have got the command. To repeat it does no harm.
+    if (why && !error) offerCode({ room, code });
+    if (why || notStored) emit("error", { error: "trouble", message: why ? `The recovery code is not confirmed: ${why}` : notStored });
+    else tell("The recovery code works from now on.", rooms.get(room));
+    look();
+  };
+  emit("question", { text, code, yes: "I have written it down", no: "Not now", answer });
+}
+
+on("recovery_code", offerCode);
 on("invited", ({ room, isFounded }) => {
   const protect = async () => {
     const why = app.mayGrant ? await makeCode(room) : "to make one, open this page on the node's own machine";

@@ -1,5 +1,6 @@
 // Pairing by a code, under Contacts and in an invitation.
 import { $, complain, press, reveal, toast, write } from "./dom.js";
+import { withNames } from "./names.js";
 import { app, ask, look, on, want } from "./state.js";
 
 /** `number`: of the pairing that this page has opened. */
@@ -42,8 +43,8 @@ press("make-code", () => pairByForm());
 press("unpair", () => want("pair", { cancel: true }, () => showPairing("")));
 on("pairing_begun", (answer) => showPairing(answer.shown, answer.pairing));
 on("paired pairing_failed", (event) => {
-  if (event.pairing === pairing.number) showPairing(event.message);
-  else toast(event.message);
+  if (event.pairing === pairing.number) showPairing(withNames(event.message));
+  else toast(withNames(event.message));
   look();
 });
 on("link", ({ state }) => {

@@ -75,14 +75,14 @@ function drawMembers() {
   const peers = new Map();
   for (const peer of [...seen, ...online]) peers.set(peer.peerId, { ...peers.get(peer.peerId), ...peer, room: room.name });
   peers.delete(me.peerId);
-  const stateOf = (peer) => isMuted(peer) ? "muted" : typing.includes(peer.peerId) ? "typing …"
+  const stateOf = (peer) => isMuted(peer) ? "muted" : !app.isLinked ? "" : typing.includes(peer.peerId) ? "typing …"
     : peer.online ? "online" : room.peer ? "" : "away";
   const aboutOf = (peer) => [
     stateOf(peer), peer.role !== "member" && peer.role, !peer.online && peer.lastSeenMs && "last seen " + dated(peer.lastSeenMs),
   ].filter(Boolean).join(", ");
   const self = el("div.card.online", ...card({ ...me, room: room.name }, room.isOwner ? "you, owner" : "you", room));
   list("members", [self, ...[...peers.values()].map((peer) => rowOf(peer, aboutOf(peer), room))]);
-  write("count", room.peer ? "" : `${room.members.length + 1 + leaves.filter(({ online }) => online).length} online`);
+  write("count", room.peer || !app.isLinked ? "" : `${room.members.length + 1 + leaves.filter(({ online }) => online).length} online`);
   const names = typing.slice(0, 3).map((peerId) => label(peers.get(peerId) || {}));
   write("typing", names.length ? `${names.join(", ")} ${names[1] ? "are" : "is"} typing …` : "");
 }

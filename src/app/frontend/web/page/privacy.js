@@ -6,7 +6,10 @@ const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
 /** The text of a Markdown link, punctuation, and the address of the page in a link. */
 const BEFORE = /(?:\[[^\]]*\])?[\p{P}<`]*(?:https?:[^#]*#)?/u;
 const ALONE = RegExp(`^${BEFORE.source}(${PRIVATE.source}|${PUBLIC.source})[\\p{P}\`]*$`, "iu");
-const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
+export const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
+
+/** Part of each refusal that may be mistaken, and that the user can overrule. */
+export const DOUBT = "It may be something else";
 
 /** An invitation whose colon or question mark is percent-encoded, up to the next parameter of a link around it. */
 const ENCODED = /warren(?:%(?:25)*3a|:(?=[^?:]*%3f(?:p(?:[%&#=]|$)|[am](?:%3d|=)))(?![^?:]*\?))[^&?]*/i;
@@ -63,8 +66,9 @@ const looksRandom = (word) =>
 /**
  * Why a text must become neither a message nor a name, or undefined if it may.
  * @param {string} text
+ * @param {boolean} [isConfirmed] The user has answered a refusal with `DOUBT`.
  */
-export function refusal(text) {
+export function refusal(text, isConfirmed) {
   if (/\b([a-z\d]{4}-\s*){13}/i.test(text)) return "Not sent: this looks like a recovery code, which is only for 'warren recover'";
   const joined = unwrapped(text.replace(PEER_ID, ".").replace(/^\/(\/|\w+\s+)/, ""));
   // A secret begins with its role, which base64 turns into an A.
@@ -72,9 +76,30 @@ export function refusal(text) {
     return "Not sent: this is an invitation to a private room, or part of one. To join, paste all of it under Rooms";
   }
   // The last lines of an invitation have no mark but their randomness. Fewer than 23 last letters hold nothing of the key.
-  if (joined.match(/(^[\w#-]{16,100}| [\w#-]{40,100})(?![\w#+/=:@-]|\.\w)/gm)?.some(looksRandom)) {
-    return 'Not sent: this looks like the end of an invitation. To join, paste all of it, from "warren:" on. If it is something else, put it in quotes';
+  if (!isConfirmed && joined.match(/(^[\w#-]{16,100}| [\w#-]{40,100})(?![\w#+/=:@-]|\.\w)/gm)?.some(looksRandom)) {
+    return `Not sent: this looks like the end of an invitation. To join, paste all of it, from "warren:" on. ${DOUBT}`;
   }
+}
+
+/**
+ * Whether the check character of a pairing code is right: src/base/model/code.rs.
+ * @param {string} word
+ */
+const isPairingCode = (word) => [...word.toUpperCase().replaceAll("-", "")]
+  .reduce((sum, digit) => (sum << 1) ^ ((sum >> 4) * 0b10_0101) ^ "0123456789ABCDEFGHJKMNPQRSTVWXYZ".indexOf(digit), 0) === 26;
+
+/**
+ * Why a text with a pairing code must not reach a room, or undefined if it may.
+ * @param {string} text
+ * @param {boolean} [isConfirmed] As for `refusal`.
+ */
+export function pairingRefusal(text, isConfirmed) {
+  const words = text.match(/(?<!\S)(?=\S*[g-z])([a-z\d]{4}-){3}[a-z\d]{4}(?![\w-])/gi) || [];
+  // One in 32 other words passes the check by chance, but only codes are shown in capitals.
+  if (words.some((word) => isPairingCode(word) && !/[a-z]/.test(word))) return "Not sent: this is a pairing code. /pair CODE pairs";
+  // A mistyped code shows nearly all of the right one.
+  const isSuspect = words.some((word) => isPairingCode(word) || /\d|^[A-Z-]+$/.test(word));
+  if (isSuspect && !isConfirmed) return `Not sent: this looks like a pairing code, with which any reader could pair. ${DOUBT}`;
 }
 
 /** @param {string} text */

@@ -11,7 +11,7 @@ import { app, on } from "./state.js";
 const field = $("text");
 
 /** @type {(room: Room) => string} */
-const draftOf = (room) => (room === app.room ? field.value : room.draft);
+export const draftOf = (room) => (room === app.room ? field.value : room.draft);
 
 /** @type {(room: Room, text: string) => void} */
 function setDraft(room, text) {

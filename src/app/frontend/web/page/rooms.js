@@ -1,15 +1,12 @@
 // The list of rooms, the head of the one in sight, and which part of the page is shown.
-import { $, button, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
+import { $, button, complain, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
 import { summary, talkWith } from "./messages.js";
-import { avatar, label, leavesOnline, short, titleOf, withKind } from "./names.js";
+import { avatar, givenName, label, leavesOnline, short, titleOf, withKind } from "./names.js";
 import { go, place } from "./place.js";
 import { lookAlikeWarning } from "./privacy.js";
 import { app, can, emit, look, on, rooms } from "./state.js";
 
 /** @import { Room } from "./state.js" */
-
-/** Ms after a node's start until an empty room gets advice. */
-const ALONE = 15_000;
 
 let hasLooked = false;
 
@@ -34,6 +31,8 @@ function show(name) {
   app.room = rooms.get(name);
   if (app.room === before) return;
   if (app.room && !app.room.peer) stored("room " + app.backend.kind, name);
+  complain("nick");
+  if (app.room) emit("showing", { room: app.room });
   // Members get their colours before authors who are gone.
   emit("members");
   emit("shown", { before });
@@ -70,17 +69,18 @@ function drawList() {
   list("nearlist", nearby.map((value) => el("button", value, { value })));
   write("all", String(unread));
   document.title = (unread ? `(${unread}) ` : "") + (room ? `${titleOf(room)} (${room.kind}) · warren` : "warren");
-  if (document.activeElement !== $("nick") && !$("nick-error").textContent) $("nick").value = me.nick || "";
+  if (document.activeElement !== $("nick") && !$("nick-error").textContent) $("nick").value = givenName(room) || me.nick || "";
   const mayNotify = isSecureContext && window.Notification?.permission === "default";
   reveal({ all: unread, nearby: nearby.length, welcome: me.unnamed && !room?.named?.has(me.peerId), notify: mayNotify });
 }
 
 function drawHead() {
-  const { room, me } = app;
+  const { room } = app;
   const { name = "", kind = "", peer, members = [], isOwner } = room || {};
   const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
   const company = members.length && "with " + [...new Set(members.slice(0, 20).map(label))].join(", ");
-  const others = [leavesOnline(room), company].filter(Boolean).join(" · ") || "nobody else is online";
+  const online = [leavesOnline(room), company].filter(Boolean).join(" · ") || "nobody else is online";
+  const others = app.isLinked ? online : "not connected";
   const readers = kind === "public" ? "Anybody can read this" : "Members only";
   $("talk").dataset.kind = kind;
   $("kind").className = "kind " + kind;
@@ -92,9 +92,6 @@ function drawHead() {
   write("text-label", ($("text").placeholder = room ? "Message to " + withKind(room) : "Message"));
   write("twin", kind === "public" ? lookAlikeWarning(name, privateNames) : "");
   write("held", room?.roster?.trouble ? sentence(room.roster.trouble) : "");
-  // A node that has peers lacks nothing but guests, and a roster's other devices may just be off.
-  const isAlone = room && !peer && !members.length && !room.roster?.devices[1] && me.advice && !me.connections && me.uptimeMs > ALONE;
-  write("advice", isAlone ? `You are alone here; ${me.advice}.` : "");
   reveal({ invite: can("invite") && (kind === "public" || isOwner), leave: room && !peer, attach: room });
 }
 

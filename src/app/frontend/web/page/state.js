@@ -1,5 +1,6 @@
 // What the parts of the interface share: the back end, its events, and the rooms.
 import { batched } from "./dom.js";
+import { withNames } from "./names.js";
 import { lookOf } from "./privacy.js";
 
 /** @import { Backend, Fields } from "./backend.js" */
@@ -42,17 +43,21 @@ export const rooms = new Map();
 
 /**
  * `me` is the answer to `status`, and `room` the one in sight. `mayGrant`: this page may pair, and change rights.
- * @type {{backend: Backend, me: Fields, muted: Fields[], room?: Room, nearby?: string[], mayGrant?: boolean, hasMail?: boolean}}
+ * `peers` are connected. `browsers`: the peers that are known to be member pages. `isLinked`: the back end has a connection.
+ * @type {{backend: Backend, me: Fields, muted: Fields[], peers: Fields[], contacts: Fields[], browsers: Set<string>,
+ *   room?: Room, nearby?: string[], mayGrant?: boolean, hasMail?: boolean, isLinked?: boolean}}
  */
-export const app = { backend: Object(), me: {}, muted: [] };
+export const app = { backend: Object(), me: {}, muted: [], peers: [], contacts: [], browsers: new Set() };
 
 /** @type {Map<string, ((event: Fields) => unknown)[]>} */
 const handlers = new Map();
 
 /**
  * Listens to events of the back end, or of the interface: `looked` after `look`, `draw` when rooms or members have
- * changed, `place` when the user moves, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
- * The parts that only a node's page has also get `person`, `invited`, `pairing_begun`, `recovery_code` and `readings`.
+ * changed, `place` when the user moves, `showing` before and `shown` after another room comes into sight, `view` for another part
+ * of the page, `item` for a new item of a room, and `leaving` when the page may be about to end.
+ * The parts that only a node's page has also get `peers`, `facts`, `person`, `invited`, `pairing_begun`,
+ * `recovery_code` and `readings`.
  * @param {string} names
  * @param {(event: Fields) => unknown} handler
  */
@@ -78,7 +83,7 @@ export const can = (cmd) => app.backend.can(cmd);
  * @returns {Promise<Fields>}
  */
 export const ask = async (cmd, fields) => can(cmd || "slash")
-  ? app.backend.ask({ cmd, ...fields }).catch(({ error, message }) => ({ error, why: message }))
+  ? app.backend.ask({ cmd, ...fields }).catch(({ error, message }) => ({ error, why: withNames(message) }))
   : { why: "only a node's page can do that" };
 
 /**
