@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from fleet_day import day
-from fleet_page import MARKUP, ROOM, Devices, Plant
+from fleet_page import LOOKS, MARKUP, ROOM, Devices, Plant
 from pylab.browser import Tab
 from pylab.checks import check, until
 from pylab.nodes import Json
@@ -115,6 +115,10 @@ def member(page: Devices, laptop: Local) -> None:
     page.press(f"#device-rows [data-key='Actions for{laptop.id}']")
     actions = page.all("#device-menu button")
     check("an owner can rename and remove a member", "Rename" in actions and actions[-1].startswith("Remove"), actions)
+    page.tab.look(*LOOKS["phone-light"])
+    right = page.tab.run("return document.querySelector('#device-menu').getBoundingClientRect().right")
+    check("the menu stays in a window that narrows", right <= LOOKS["phone-light"][0], right)
+    page.tab.look(*LOOKS["desktop-light"])
     page.tab.click("#device-menu [data-key^=Message]")
     page.tab.shows("#choices", "Mute")
     page.tab.click("#person [data-icon=close]")
