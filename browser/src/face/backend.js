@@ -80,7 +80,7 @@ export class Backend {
     return this.#answer("send_large", async () => {
       this.#mustBePeer();
       const room = roomOf(this.#client, file.room);
-      refuseUnless(!room.isCutOff || !adviceOn(this.#client), "no_peers", "files cannot wait for a connection");
+      refuseUnless(!room.isCutOff || !adviceOn(this.#client), "no_peers", "there is no connection, and files cannot wait");
       const { id } = await this.#client.bodies.send(room, { ...file, reply: replyIn(room, file) }, onProgress);
       return { ...inRoom(room), messageId: hex(id) };
     });

@@ -4,7 +4,7 @@ import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
 import { givenName } from "./names.js";
 import { post } from "./outbox.js";
-import { findInvitation, hasLines, loneInvitation, pairingRefusal, refusal, watchPastes } from "./privacy.js";
+import { DOUBT, findInvitation, hasLines, loneInvitation, pairingRefusal, refusal, watchPastes } from "./privacy.js";
 import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
 import { app, ask, can, look, rooms, want } from "./state.js";
@@ -149,7 +149,7 @@ export function say(text, isConfirmed) {
   const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
   // An invitation is passed on only to one peer, and only on purpose.
   const isMeant = word === "join" || word === "msg" || (word === "revoke" && can("slash")) || (peer && text.startsWith("//"));
-  if (secret && !isMeant) return secret + (can("direct") ? ". /msg NAME TEXT passes an invitation to one peer" : "");
+  if (secret && !isMeant) return secret + (can("direct") && !secret.includes(DOUBT) ? ". /msg NAME TEXT passes an invitation to one peer" : "");
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
   const [given, bare] = Object.hasOwn(commands.known, word) ? commands.known[word] : [];
   if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;

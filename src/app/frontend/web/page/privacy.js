@@ -9,7 +9,7 @@ const ALONE = RegExp(`^${BEFORE.source}(${PRIVATE.source}|${PUBLIC.source})[\\p{
 export const PEER_ID = /\b(12D3KooW|Qm|16Uiu2\w{3})\w{44}\b/g;
 
 /** Part of each refusal that may be mistaken, and that the user can overrule. */
-export const DOUBT = "It may be something else";
+export const DOUBT = "Or is it something else?";
 
 /** An invitation whose colon or question mark is percent-encoded, up to the next parameter of a link around it. */
 const ENCODED = /warren(?:%(?:25)*3a|:(?=[^?:]*%3f(?:p(?:[%&#=]|$)|[am](?:%3d|=)))(?![^?:]*\?))[^&?]*/i;
