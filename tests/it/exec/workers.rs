@@ -98,6 +98,16 @@ fn ask_finds_the_own_node_by_its_nickname_and_its_errors_have_codes() {
 }
 
 #[test]
+fn ask_starts_no_node_in_place_of_the_one_that_is_named_and_says_so_in_json() {
+    let dev = Machine::developer(&[]);
+    let mut command = dev.command(&["ask", "--json", &dev.node.peer, "work"]);
+    let output =
+        command.env("WARREN_CONTROL", dev.path("absent")).stdin(Stdio::null()).output().expect("ends");
+    assert_eq!(output.status.code(), Some(3));
+    assert_eq!(Json::parse(&String::from_utf8_lossy(&output.stdout)).text("error"), "tunnel");
+}
+
+#[test]
 fn a_name_that_was_just_used_is_not_reused_after_a_change() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);

@@ -20,6 +20,7 @@ use super::{
     print_progress,
     pubsub::parse_timeout,
     requests::REQUEST_SECONDS,
+    sockets::socket_from_environment,
 };
 use crate::{
     app::{
@@ -72,29 +73,42 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
     Service::named(name).map_err(CtlError::Usage)?;
     let time = parse_timeout(args.timeout, 2 * REQUEST_SECONDS)?;
     limit_first_answer(Some(time));
-    let request = read_request().map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
+    let request = match read_request() {
+        Ok(request) => request,
+        Err(e) => {
+            let response = Err(CtlError::Failed(format!("cannot send standard input: {e}")));
+            return print(Outcome { response, peer: None }, args.json);
+        }
+    };
     let head = Object::new().text("service", name);
-    let Outcome { response, peer } = if features::EXEC.is_built && is_any {
+    let outcome = if features::EXEC.is_built && is_any {
         let Query { room, tags, .. } = Query::new(name, None, args.room.as_deref(), &args.tag)?;
         let head = head.maybe("room", room.as_ref()).array("tags", tags.iter().map(|tag| string(tag)));
         let _waiting = waiting(&format_args!("a device that serves '{name}'"));
         exchange(connect(args.control), head.flag("progress", true), &request, time)
     } else if let Some(peer) = peer {
-        let client = node(args.control, &args.bootstrap, start)?.0;
-        let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), &args.peer, print_error);
+        // A temporary node would take the key of the one that the variable names, and so keep it from restarting.
+        let control = args.control.or_else(socket_from_environment);
+        let client = node(control, &args.bootstrap, start).map(|(client, _)| client);
+        let watch = |client: &ControlClient| {
+            ThrottlingWatch::begin(client.socket_path(), peer.clone(), &args.peer, print_error)
+        };
+        let _watch = client.as_ref().map(watch).ok();
         let _waiting = waiting(&format_args!("the response of {}", args.peer));
-        Outcome { peer: None, ..exchange(Ok(client), head.show("peer", &peer), &request, time) }
+        Outcome { peer: None, ..exchange(client, head.show("peer", &peer), &request, time) }
     } else {
         return ask_all(args.control, head, request.into(), time, args.json);
     };
-    if args.json {
-        let line = Object::continued(in_json(&response)).maybe("peerId", peer.as_ref()).line();
-        return print_progress(&line).and(response.map(drop));
+    print(outcome, args.json)
+}
+
+fn print(Outcome { response, peer }: Outcome, is_json: bool) -> Result<(), CtlError> {
+    if is_json {
+        print_progress(&Object::continued(in_json(&response)).maybe("peerId", peer.as_ref()).line())?;
     }
-    let explain = |error| {
-        if features::EXEC.is_built && is_any { any::print_details(error, print_error) } else { error }
-    };
-    write(response.map_err(explain)?).map_err(CtlError::Stdio)
+    // A search says in a line for each device why that has not taken the request.
+    let response = response.map_err(|error| any::print_details(error, print_error))?;
+    if is_json { Ok(()) } else { write(response).map_err(CtlError::Stdio) }
 }
 
 fn read_request() -> io::Result<Vec<u8>> {
