@@ -1,7 +1,6 @@
 //! Commands that transfer a large payload in parts, for clients whose JSON lines cannot hold all of it.
 
-use super::SendMode;
-use crate::base::model::{Data, Room, large::Large};
+use crate::base::model::{Data, Room, large::Large, links::MessageRef};
 
 /// One step of uploading or reading a large payload. The client's connection handles it, and not the node.
 #[derive(Clone, Debug)]
@@ -24,8 +23,12 @@ pub(crate) struct Upload {
     pub(crate) media_type: String,
     /// The file name, which may be empty.
     pub(crate) name: String,
-    /// How the message is sent once the payload is complete.
-    pub(crate) mode: SendMode,
+    /// Whether the node accepts the message even without a receiver, as in `SendMode`.
+    pub(crate) is_queued: bool,
+    /// Whether the node skips waiting for a peer that has just disconnected, as in `SendMode`.
+    pub(crate) is_impatient: bool,
+    /// The message to which this one replies.
+    pub(crate) reply: Option<MessageRef>,
     /// Whether an attachment keeps the location in its metadata.
     pub(crate) is_original: bool,
     /// The size of the complete payload, in bytes.

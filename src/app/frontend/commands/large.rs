@@ -9,7 +9,7 @@ use crate::{
         base64,
         model::{Data, large::Large},
     },
-    engine::api::{ClientTask, Command, Part, SendMode, Upload},
+    engine::api::{ClientTask, Command, Part, Upload},
 };
 
 /// Builds `send_large`, which begins the upload of a payload of `size` bytes.
@@ -19,13 +19,15 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
     let name = fields.optional("name")?;
     let is_retained = fields.flag("retain")?;
     let room = fields.room()?;
-    let SendMode { is_queued, is_impatient, reply, .. } = super::revising::send_mode(fields)?;
+    let mode = super::revising::send_mode(fields)?;
     Ok(Command::Part(Part::Begin(Upload {
         data: Data::new(fields.parsed("subject")?, Vec::new(), is_retained),
         media_type: media_type.unwrap_or_default().into(),
         name: name.unwrap_or_default().into(),
         room,
-        mode: SendMode { is_queued, is_impatient, reply, ..SendMode::default() },
+        is_queued: mode.is_queued,
+        is_impatient: mode.is_impatient,
+        reply: mode.reply,
         is_original: fields.flag("original")?,
         size,
     })))

@@ -22,7 +22,8 @@ use crate::{
     },
     base::{base64, features},
     engine::api::{
-        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, Upload, limits::PART_BYTES,
+        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, SendMode, Upload,
+        limits::PART_BYTES,
     },
 };
 
@@ -84,9 +85,20 @@ impl<'a> Parts<'a> {
             }
         };
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
-            Some(Upload { room, data, media_type, name: file, mode, is_original, .. }) => {
+            Some(Upload {
+                room,
+                data,
+                media_type,
+                name: file,
+                is_queued,
+                is_impatient,
+                reply,
+                is_original,
+                ..
+            }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file, is_original };
-                let command = mode.apply(command);
+                let command =
+                    SendMode { is_queued, is_impatient, reply, ..SendMode::default() }.apply(command);
                 Step::Submit(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),

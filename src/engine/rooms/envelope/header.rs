@@ -7,7 +7,7 @@ use crate::{
     base::{
         features,
         model::{OfflineAfter, Timestamp, cursor::SequenceNumber},
-        protobuf::varint,
+        protobuf::{Fields, varint, write_bytes},
     },
     engine::rooms::history::version::Version,
 };
@@ -52,12 +52,26 @@ pub(crate) struct Header {
     pub(crate) profile: Option<Vec<u8>>,
 }
 
+/// The tag of the field `reply` within [`Header::links`].
+pub(super) const REPLY: u64 = 1;
+
+/// Returns the links that count for an attachment. It can answer a message, but is never a correction or a
+/// replacement: members before 0.7 ignore its links, and all members must agree on a message's version.
+fn only_reply(links: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    let reply = Fields(links).bytes(REPLY);
+    if !reply.is_empty() {
+        write_bytes(&mut kept, REPLY, reply);
+    }
+    kept
+}
+
 impl Header {
     /// Moves the header's fields out of a decoded `Content`.
     pub(super) fn take_from(content: &mut Content) -> Self {
         let links = match content.kind {
             KIND_TEXT | KIND_ACTION => take(&mut content.links),
-            KIND_DATA if !content.large.is_empty() => super::links::only_reply(&content.links),
+            KIND_DATA if !content.large.is_empty() => only_reply(&content.links),
             _ => Vec::new(),
         };
         Header {

@@ -18,7 +18,7 @@
 //! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the message
 //! invalid, because members forward a message without checking its links.
 
-use super::{Body, Envelope, Header, KIND_DATA, Unverified};
+use super::{Body, Envelope, Header, KIND_DATA, Unverified, header::REPLY};
 use crate::{
     base::{
         model::{
@@ -31,8 +31,7 @@ use crate::{
     engine::rooms::limits,
 };
 
-// The tags of the fields of `Links`.
-const REPLY: u64 = 1;
+// The tags of the fields of `Links`, after `REPLY`.
 const CORRECTS: u64 = 2;
 const REVISION: u64 = 3;
 const ORIGINAL: u64 = 4;
@@ -211,15 +210,6 @@ impl Change {
 /// Encodes the item of `corrections` for the correction with this timestamp and header.
 pub(crate) fn correction_item(time: Timestamp, header: &Header) -> Vec<u8> {
     [&time.bits().to_be_bytes()[..], &header.place.encode(), &header.lead.to_be_bytes()].concat()
-}
-
-/// Returns the links that count for an attachment. It can answer a message, but is never a correction or a
-/// replacement: members before 0.7 ignore its links, and all members must agree on a message's version.
-pub(super) fn only_reply(links: &[u8]) -> Vec<u8> {
-    match Fields(links).bytes(REPLY) {
-        [] => Vec::new(),
-        reply => field(REPLY, reply),
-    }
 }
 
 fn field(tag: u64, bytes: &[u8]) -> Vec<u8> {
