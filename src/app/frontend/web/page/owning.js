@@ -20,12 +20,14 @@ const namesOf = (devices) => devices.map((device) => device.name || label(device
  * @returns {[string, () => unknown][]}
  */
 export function removals(peer, room) {
-  const { person } = listed(peer);
+  const { person, role = peer.role } = listed(peer);
   const members = (room.roster?.devices || []).filter(({ role }) => role !== "leaf");
   const own = members.filter((device) => person && device.person?.normalize() === person.normalize() && !device.local);
   const one = () => remove(room, [peer], { peerId: peer.peerId });
   const all = () => remove(room, own, { nick: person });
-  if (peer.role === "keeper") return [];
+  if (role === "keeper") return [];
+  // Devices asks whether to close the invitation, which a whole fleet may share.
+  if (role === "leaf") return [["Remove from room", () => emit("remove_leaf", { name: peer.nick, ...peer, room: room.name })]];
   return own.length > 1 ? [["Remove this device", one], [`Remove ${own.length} devices of ${person}`, all]] : [["Remove from room", one]];
 }
 
