@@ -189,13 +189,13 @@ fn a_page_on_loopback_pairs_until_it_is_closed() {
 
 /// The content of all files that the page loads. Each module that another one imports must be served.
 fn files_of_page(at: &str) -> String {
-    let mut names = ["", "style.css", "icon.svg", "node.js"].map(String::from).to_vec();
+    let mut names = ["", "style.css", "devices.css", "icon.svg", "node.js"].map(String::from).to_vec();
     let (mut all, mut next) = (String::new(), 0);
     while let Some(name) = names.get(next) {
         let said = get(at, &format!("/{name}"), "");
         assert!(said.starts_with("HTTP/1.1 200 "), "{name}: {said}");
         let (_, file) = said.split_once("\r\n\r\n").expect("a head");
-        for import in file.split(" \"./").skip(1).filter_map(|rest| rest.split('"').next()) {
+        for import in file.split("\"./").skip(1).filter_map(|rest| rest.split('"').next()) {
             if !names.iter().any(|name| name == import) {
                 names.push(import.into());
             }

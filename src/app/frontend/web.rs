@@ -11,7 +11,6 @@
 //! Under a name from `--web-host`, that page connects through a WebSocket at `/`, so a reverse proxy has to
 //! forward only one port.
 
-mod compact;
 mod sites;
 mod socket;
 mod token;
@@ -32,7 +31,7 @@ use smol::Executor;
 // For `tests/fuzz`.
 #[cfg(any(test, feature = "internal"))]
 pub use self::socket::{Frames, Next};
-use self::{compact::include_compact, sites::Sites, token::Token};
+use self::{sites::Sites, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
     limits,
@@ -64,13 +63,20 @@ macro_rules! manifest {
     };
 }
 
+/// Expands to the bytes that `build.rs` has made of a file in `web/page`.
+macro_rules! minified {
+    ($name:expr) => {
+        include_bytes!(concat!(env!("OUT_DIR"), "/", $name))
+    };
+}
+
 /// Expands to the entries of [`FILES`]: the fixed files, and one script for each given name.
 macro_rules! with_scripts {
     ($($name:literal)*) => {
         &[
-            ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
-            ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
-            ("/devices.css", "text/css; charset=utf-8", include_compact!("web/page/devices.css")),
+            ("/", "text/html; charset=utf-8", minified!("index.html")),
+            ("/style.css", "text/css; charset=utf-8", minified!("style.css")),
+            ("/devices.css", "text/css; charset=utf-8", minified!("devices.css")),
             ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
             ("/icon.png", "image/png", include_bytes!("web/page/icon.png")),
             ("/node.webmanifest", "application/manifest+json", manifest!("/", "warren node")),
@@ -78,7 +84,7 @@ macro_rules! with_scripts {
             $((
                 concat!("/", $name, ".js"),
                 "text/javascript; charset=utf-8",
-                include_compact!(concat!("web/page/", $name, ".js")),
+                minified!(concat!($name, ".js")),
             )),*
         ]
     };
@@ -86,11 +92,10 @@ macro_rules! with_scripts {
 
 /// The page's files: path, media type, content.
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
-    "device-actions" "device-table" "device-view" "fleet" "plot" "series"
-    "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "devices" "dom" "files" "invite" "log"
-    "meeting" "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people"
-    "photo" "place" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
-    "direct" "drafts" "problems" "reach" "slash" "tray"
+    "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "device-actions" "device-table"
+    "device-view" "devices" "direct" "dom" "drafts" "files" "fleet" "invite" "log" "meeting" "menu" "messages"
+    "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people" "photo" "place" "plot"
+    "privacy" "problems" "reach" "readings" "revise" "rooms" "search" "series" "slash" "state" "tray" "worker"
 );
 
 /// The subprotocol of the page's WebSocket. The page offers the token as a second subprotocol, `token.HEX`,
