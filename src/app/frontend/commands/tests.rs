@@ -37,16 +37,17 @@ fn the_docs_have_each_command() {
 #[test]
 #[cfg(feature = "default")]
 fn browsers_spell_their_commands_as_the_table_does() {
-    let source = include_str!("../web/page/commands.js");
-    let (_, list) = source.split_once("const commands = {\n").expect("the commands");
-    let lines = list.lines().take_while(|line| *line != "};").filter_map(|line| line.strip_prefix("  "));
-    let names: Vec<&str> = lines
-        .filter_map(|line| line.split([':', '(']).next())
-        .filter(|name| name.starts_with(char::is_alphabetic))
-        .collect();
-    assert!(names.len() > 5, "{names:?}");
-    for name in names {
-        assert!(TABLE.iter().any(|row| row.chat_names == name), "/{name}");
+    for (source, start) in [
+        (include_str!("../web/page/commands.js"), "  known: {\n"),
+        (include_str!("../web/page/slash.js"), "(commands.known, {\n"),
+    ] {
+        let (_, list) = source.split_once(start).expect("the commands");
+        let lines = list.lines().map(str::trim).take_while(|line| !line.starts_with('}'));
+        let names = Vec::from_iter(lines.filter_map(|line| Some(line.split_once(':')?.0.trim_matches('"'))));
+        assert!(names.len() >= 5, "{names:?}");
+        for name in names {
+            assert!(TABLE.iter().any(|row| row.chat_names == name), "/{name}");
+        }
     }
 }
 

@@ -108,9 +108,9 @@ mod tests {
 
     #[test]
     fn the_profile_of_a_test_is_found_in_each_layout_of_cargo() {
-        let profile = Some(Path::new("/work/target/debug"));
-        assert_eq!(profile_dir(Path::new("/work/target/debug/deps/app-1f")), profile);
-        assert_eq!(profile_dir(Path::new("/work/target/debug/build/app/1f/out/app-1f")), profile);
+        let profile = Some(Path::new("app/target/debug"));
+        assert_eq!(profile_dir(Path::new("app/target/debug/deps/app-1f")), profile);
+        assert_eq!(profile_dir(Path::new("app/target/debug/build/app/1f/out/app-1f")), profile);
         let this_test = env::current_exe().expect("this program");
         assert!(profile_dir(&this_test).is_some_and(|dir| dir.join("build").is_dir()));
     }
