@@ -137,6 +137,7 @@ impl Node {
             Command::Status => client.answer(self.status_answer()),
             Command::Nat => client.answer(Answer::Nat(self.connectivity().nat_info())),
             Command::InSession(session, command) => {
+                self.check_origin(&command, client.origin)?;
                 self.check_session(*session, &command)?;
                 self.carry_out(*command, client)?
             }

@@ -163,7 +163,8 @@ impl Confirmations {
         self.lagging.retain(|lagging| lagging.room != *room);
     }
 
-    /// Lets the handovers count an exchange that this node has begun.
+    /// Lets the handovers count an exchange that this node has begun. One that the peer has begun ends here before
+    /// the peer has read what it was sent.
     pub(super) fn apply_receipt(&mut self, ended: &Ended, shared: &Shared, mesh: &mut Router) {
         for Confirmation { room, span, handover, .. } in &mut self.confirmations {
             if let Some(handover) = handover

@@ -70,8 +70,7 @@ impl Handover {
         let Some(state) = shared.membership.joined().get(&ended.room) else { return };
         let peer = ended.peer;
         match ended.receipt() {
-            // An exchange that the peer has begun ends here before the peer has read what it was sent.
-            _ if ended.began < self.began || ended.sweep.is_none() => {}
+            _ if ended.began < self.began => {}
             Some(Receipt::Keeper) => state.record_acknowledged(span, mesh),
             _ if mesh.acknowledges(&peer) => {}
             Some(Receipt::Page) => self.add_candidate(peer, shared.clocks.now()),
