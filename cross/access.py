@@ -67,9 +67,12 @@ def prove(lab: Lab, access: list[str]) -> None:
         near.sendall(b"?")
         far.sendall(b"!")
         check("it forwards a port", (far.recv(1), near.recv(1)) == (b"?", b"!"))
-        for command in "devices", "contacts", "allow", "ping laptop", "remove laptop":
+        for command in "devices", "contacts", "allow", "ping laptop":
             shown = machine.run(*access, *command.split())
             check(f"{command} shows the laptop", "laptop" in shown, shown)
+        has_failed = machine.attempt(*access, "remove", "laptop") is None
+        error = machine.lines("errors")[-1]
+        check("a removal fails while a room has permissions", has_failed and "--undo 'room den'" in error, error)
         with contextlib.suppress(ConnectionResetError):
             check("the removal ends the connection", far.recv(1) == b"")
 

@@ -16,9 +16,12 @@ use crate::{
         features::{self, Optional},
         model::{PeerName, Room},
     },
-    engine::api::{
-        Answer, HAS_REMOVAL, Refusal, after_writes, reply,
-        roster::{Removal, RemoveOptions},
+    engine::{
+        api::{
+            Answer, HAS_REMOVAL, Refusal, after_writes, reply,
+            roster::{Removal, RemoveOptions},
+        },
+        settings::{Grantee, contacts::Grant},
     },
 };
 
@@ -127,8 +130,20 @@ impl Node {
                 holder.configured.join(", ")
             ));
         }
-        if let Some(rooms) = self.rooms.get() {
-            reasons.append(&mut rooms.remaining_permissions(peers, removal));
+        match self.rooms.get() {
+            Some(rooms) => reasons.append(&mut rooms.remaining_permissions(peers, removal)),
+            // The device may be in a room of a larger build, whose permissions apply again after a change of build.
+            None => {
+                let grants = &self.contacts.stored().list().permissions;
+                if let Some(Grant { to, .. }) =
+                    grants.iter().find(|grant| matches!(grant.to, Grantee::Room(_)))
+                {
+                    reasons.push(format!(
+                        "this build cannot remove it from {to}, whose permissions a build with rooms gives again; \
+                         revoke them with \"warren allow --undo '{to}'\""
+                    ));
+                }
+            }
         }
         reasons
     }
