@@ -156,7 +156,7 @@ options! {
     /// of a private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
     allow_forward: Vec<String> = value("rule").reloads().needs(features::FORWARD);
 
-    /// domain of this home, as home.example.net, whose names a peer's proxy may ask for besides local names and
+    /// domain of this home, as lan.example.net, whose names a peer's proxy may ask for besides local names and
     /// those of this machine's search domain; may be repeated
     lan_domain: Vec<String> = value("domain").reloads().needs(features::FORWARD);
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use crate::{
     engine::{api::Reason, settings::subnet::Subnet},
     net::{
-        scope::Prefix,
+        scope::{Prefix, is_local},
         transport::{
             local_networks,
             netlink::routes::{Destination, destination},
@@ -29,6 +29,13 @@ pub(super) fn check_other_device(ip: IpAddr) -> Result<(), Reason> {
 /// Whether the kernel delivers packets for an address to this machine.
 pub(crate) fn is_own(ip: IpAddr) -> bool {
     check_other_device(ip) == Err(Reason::ThisMachine)
+}
+
+/// Returns this machine's private addresses. In another network, each of them means another machine.
+pub(super) fn own_private_addresses() -> Vec<IpAddr> {
+    let mut addresses = Vec::from_iter(local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip));
+    addresses.retain(|ip| is_local(*ip) && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()));
+    addresses
 }
 
 /// Refuses a permission for a single address at which there can be no other device.

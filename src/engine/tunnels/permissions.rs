@@ -105,7 +105,7 @@ impl Policy {
         match &service {
             Service::Lan(LanService::Networks) => {
                 let mut text = String::new();
-                for network in self.granted.networks() {
+                for network in self.granted.proxied_networks() {
                     text += &format!("{network} ");
                 }
                 // Only a peer that may reach into the home learns its domains.
@@ -293,6 +293,16 @@ impl Permissions {
             if !ip.is_loopback() && !ip.is_unspecified() {
                 networks.push(Prefix::of(ip, u8::MAX));
             }
+        }
+        networks
+    }
+
+    /// Returns the networks that a browser should reach through a proxy. With a plain TCP port, they include this
+    /// machine's private addresses.
+    fn proxied_networks(&self) -> Vec<Prefix> {
+        let mut networks = self.networks();
+        if self.ports().any(|port| !port.is_udp && port.addr.ip() == Ipv4Addr::LOCALHOST) {
+            networks.extend(lan::own_private_addresses().into_iter().map(|ip| Prefix::of(ip, u8::MAX)));
         }
         networks
     }

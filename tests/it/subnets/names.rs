@@ -130,6 +130,19 @@ fn the_plain_port_serves_the_own_names_and_addresses_through_loopback() {
 
 #[test]
 #[ignore = "needs root and iproute2"]
+fn with_only_a_plain_port_a_browser_uses_the_proxy_for_the_own_private_addresses_and_the_domains() {
+    let home = Home::start_with(&["80"], "lan-domain lan.example.net\n");
+    let _proxy = home.proxy();
+    let file = until("the addresses", || {
+        let file = home.proxy_auto_configuration();
+        file.contains("192.168.1.1/32").then_some(file)
+    });
+    assert!(file.contains("fd00:1::1/128") && file.contains(" lan.example.net"), "{file}");
+    assert!(!file.contains("203.0.113.") && !file.contains("fe80:") && !file.contains("/24"), "{file}");
+}
+
+#[test]
+#[ignore = "needs root and iproute2"]
 fn each_permitted_address_of_a_name_is_tried() {
     let home = Home::start(&["192.168.1.0/24", "fd00:1::/64"]);
     // Packets to this address leave the router, and get no answer at all.

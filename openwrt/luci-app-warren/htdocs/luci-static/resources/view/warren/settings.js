@@ -66,7 +66,7 @@ const PEERS = [
 		{ validate: isPeer } ],
 	[ form.DynamicList, 'allow_forward', _('Forwarded ports'),
 		_('Write it like %s').format('"22 from laptop", "192.168.1.0/24 from room family"'), {} ],
-	[ form.DynamicList, 'lan_domain', _('Domains of the LAN'), _('Peers may use their names through a proxy.'), { placeholder: 'home.example.net' } ],
+	[ form.DynamicList, 'lan_domain', _('Domains of the LAN'), _('Peers may use their names through a proxy.'), { placeholder: 'lan.example.net' } ],
 	[ form.DynamicList, 'forward', _('Ports of peers'), _('Write it like %s').format('"2222 pi:22", "192.168.2.1:8096 home:nas.lan:8096"'), {} ],
 	[ form.DynamicList, 'socks', _('Proxies into the networks of peers'),
 		_('Write it like %s').format('"1080 home", "192.168.2.1:1080 home from 192.168.2.0/24"'), {} ],
