@@ -151,6 +151,7 @@ pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
     for (count, verb, noun) in [
         (removal.connections, "closed", "open connection"),
         (removal.transfers, "cancelled", "file transfer"),
+        (removal.forwards, "removed", "saved forward"),
     ] {
         if count > 0 {
             notes.push(format!("{verb} {count} {noun}{}", if count == 1 { "" } else { "s" }));

@@ -239,6 +239,8 @@ pub(crate) struct Removal {
     pub(crate) connections: usize,
     /// The number of cancelled file transfers.
     pub(crate) transfers: usize,
+    /// The number of saved forwards and proxies that led to the devices.
+    pub(crate) forwards: usize,
     /// The devices that are still contacts, or still have permissions.
     pub(crate) holders: Vec<Holder>,
     /// The private rooms that still have one of the devices.
@@ -258,6 +260,7 @@ impl Removal {
             services: Vec::new(),
             connections: 0,
             transfers: 0,
+            forwards: 0,
             holders: Vec::new(),
             other_rooms: Vec::new(),
             failure: None,

@@ -80,9 +80,9 @@ impl Context<'_> {
         self.rooms.cut_off(peer);
     }
 
-    /// Removes the saved forwards to a peer that is gone for good.
-    pub(super) fn remove_forwards(&mut self, peer: PeerId) {
-        self.tunnels.with(|tunnels| tunnels.forwards().forget(peer));
+    /// Removes the saved forwards to a peer that is gone for good, and returns their number.
+    pub(super) fn remove_forwards(&mut self, peer: PeerId) -> usize {
+        self.tunnels.get_mut().map_or(0, |tunnels| tunnels.forwards().forget(peer))
     }
 }
 
@@ -231,7 +231,7 @@ impl Contacts {
         removal.transfers += cx.rooms.transfer_count(&peer);
         let mut access = LeafAccess::default();
         self.revoke_leaf(peer, &mut access, cx);
-        cx.remove_forwards(peer);
+        removal.forwards += cx.remove_forwards(peer);
         if let Some(name) = name {
             self.remove(peer, cx);
             removal.contacts.push(name);

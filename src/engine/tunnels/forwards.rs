@@ -84,18 +84,19 @@ impl Forwards {
         Poll::Pending
     }
 
-    /// Removes the saved rules that lead to a peer, and its known networks.
-    pub(crate) fn forget(&mut self, peer: PeerId) {
+    /// Removes the saved rules that lead to a peer, and its known networks. Returns the number of those rules.
+    pub(crate) fn forget(&mut self, peer: PeerId) -> usize {
         if self.file.is_unreadable() && !self.removed_while_unreadable.contains(&peer) {
             self.removed_while_unreadable.push(peer);
         }
         self.networks.set(peer, "");
-        if self.saved.iter().any(|rule| rule.peer == peer) {
+        let count = self.saved.extract_if(.., |rule| rule.peer == peer).count();
+        if count > 0 {
             logs::info!("the saved forwards to {peer} are removed with it");
-            self.saved.retain(|rule| rule.peer != peer);
             self.update_ports();
             self.write();
         }
+        count
     }
 
     /// Closes all ports for good.
@@ -158,16 +159,19 @@ impl Forwards {
         Err(refusal)
     }
 
-    /// Removes the saved rule of a port. The number alone is enough if only one rule has it.
+    /// Removes the saved rule of a port. The port needs no address if only one rule fits it.
     pub(crate) fn remove(&mut self, listen: Port) -> Result<ForwardStatus, Refusal> {
         self.check_file()?;
         let mut position = self.saved.iter().position(|rule| rule.ends.listen == listen);
         if position.is_none() {
             self.check_not_configured(listen)?;
-            let has_number = |rule: &ForwardRule| rule.ends.listen.addr.port() == listen.addr.port();
-            let is_number_alone = listen.addr.ip() == Ipv4Addr::LOCALHOST && !listen.is_udp;
-            if is_number_alone && self.saved.iter().filter(|rule| has_number(rule)).count() == 1 {
-                position = self.saved.iter().position(has_number);
+            let fits = |rule: &ForwardRule| {
+                let saved = rule.ends.listen;
+                saved.addr.port() == listen.addr.port() && (saved.is_udp || !listen.is_udp)
+            };
+            let has_default_address = listen.addr.ip() == Ipv4Addr::LOCALHOST;
+            if has_default_address && self.saved.iter().filter(|rule| fits(rule)).count() == 1 {
+                position = self.saved.iter().position(fits);
             }
         }
         let why = || {

@@ -115,6 +115,20 @@ fn saved_forwards_outlast_a_restart_a_renaming_and_a_restore_and_end_with_their_
 }
 
 #[test]
+fn a_forward_is_undone_without_its_address_and_a_removal_names_the_others() {
+    let (laptop, _pi, _node) = contacts("");
+    let port = free_port();
+    let _node = laptop.start("thinkpad", "");
+    laptop.ok(&format!("forward --save 127.0.0.2:{port} pi:22"));
+    laptop.fails(&format!("forward --undo {port}/udp"), 1, "no saved forward");
+    laptop.ok(&format!("forward --save 127.0.0.2:{port}/udp pi:53/udp"));
+    laptop.fails(&format!("forward --undo {port}"), 1, "no saved forward");
+    assert!(laptop.ok(&format!("forward --undo {port}/udp")).contains(&format!("{port}/udp")));
+    let removal = laptop.run("remove pi");
+    assert!(format!("{removal:?}").contains("removed 1 saved forward"), "{removal:?}");
+}
+
+#[test]
 fn a_port_that_is_taken_is_not_saved_and_at_a_start_it_is_waited_for() {
     let target = echo();
     let (laptop, _pi, _node) = contacts(&format!("allow-forward {target} from laptop\n"));

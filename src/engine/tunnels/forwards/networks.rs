@@ -74,3 +74,26 @@ pub(super) fn text(lists: &[(PeerId, String)]) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_latest_lists_are_read_back_whatever_a_router_reports(
+            reports in vec(r#"((10\.[0-9]\.0\.0/16|fd00::/64|\.[a-z]{1,5}|[a-z";\n]{0,5}) ){0,6}"#, 0..2 * ROUTERS),
+        ) {
+            let mut known = KnownNetworks::open(None, &crate::base::fault_list());
+            for report in &reports {
+                let router = PeerId::random();
+                known.set(router, report);
+                prop_assert_eq!(known.get(&router), valid_networks(report));
+            }
+            prop_assert!(known.lists.len() <= ROUTERS);
+            prop_assert_eq!(parse(text(&known.lists).as_bytes()), known.lists);
+        }
+    }
+}
