@@ -82,5 +82,3 @@ on("error", ({ error, message }) =>
   notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : undefined));
 on("owners_changed", ({ message }) => notice(message, alarm));
 on("trouble_ended", ({ message }) => changeTroubles((other) => other === message));
-on("lagged", ({ missed }) => notice(`This page was too slow and missed ${missed} events`));
-on("stopped", () => notice("The node has ended"));

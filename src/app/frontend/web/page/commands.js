@@ -7,10 +7,10 @@ import { post } from "./outbox.js";
 import { DOUBT, findInvitation, hasLines, loneInvitation, pairingRefusal, refusal, watchPastes } from "./privacy.js";
 import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
-import { app, ask, can, look, rooms, want } from "./state.js";
+import { app, can, look, rooms, want } from "./state.js";
 import { sendStaged } from "./tray.js";
 
-/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -55,35 +55,22 @@ function rename(nick) {
 const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }, () => toast("Dialling …"));
 
 /**
- * Sends a direct message. Returns the error only if it was not sent, since the user then sends the text again.
- * @param {Fields} fields
- * @param {(answer: Fields) => any} then
- */
-export async function direct(fields, then) {
-  const answer = await ask("direct", fields), { error, why } = answer;
-  if (error === "not_stored" || error === "undelivered") return void toast(why);
-  return why ?? then(answer);
-}
-
-/**
  * Sends a text after the files in the tray, and only if they have left.
  * @param {string} text It may be empty if there are files.
  */
 export function send(text, kind = "text") {
   const { room } = app;
   if (!room) return NO_ROOM;
-  const { peer } = room;
-  if (peer && app.browsers.has(peer.peerId)) return "Not sent: this member uses the member page, which has no direct messages. Write in a room";
-  if (peer && kind !== "text") return "/me works in rooms only";
   const sent = () => {
     room.mark = undefined;
     toEnd();
   };
+  if (room.peer) return commands.sendToPeer?.(room, text, kind, sent);
   return withTarget(room, async (item) => {
     const reply = { replyTo: item?.messageId, replyTimeMs: item?.timeMs };
     const why = kind === "text" ? await sendStaged(room, text, reply) : undefined;
     if (why || !text) return why;
-    return peer ? direct({ peerId: peer.peerId, text }, sent) : (await post("send", room, { kind, text, ...reply })) ?? sent();
+    return (await post("send", room, { kind, text, ...reply })) ?? void sent();
   });
 }
 
@@ -110,8 +97,9 @@ const diagnose = () => {
 
 /**
  * `known` has for each command what to do with words behind it, and what without. `other` gets all other lines. The node's
- * page extends both in slash.js.
- * @type {{known: Record<string, (((words: string) => any) | null)[]>, other: (slash: string, word: string) => any}}
+ * page extends both in slash.js, and adds `sendToPeer` in direct.js.
+ * @type {{known: Record<string, (((words: string) => any) | null)[]>, other: (slash: string, word: string) => any,
+ *   sendToPeer?: (room: Room, text: string, kind: string, onSent: () => void) => Promise<string | undefined>}}
  */
 export const commands = {
   known: {

@@ -1,8 +1,7 @@
 // Contacts and muted peers, and what the user can do about them and about members. Only the node's page has this part.
 import { $, button, complain, el, fill, iconButton, isSure, list, reveal, submit } from "./dom.js";
-import { noteBrowsers } from "./direct.js";
+import { noteBrowsers, talkWith } from "./direct.js";
 import { chooseFile } from "./files.js";
-import { talkWith } from "./messages.js";
 import { removals } from "./owning.js";
 import { isMuted, keyOf, rowOf } from "./people.js";
 import { enter } from "./rooms.js";

@@ -161,6 +161,13 @@ export function refreshIfDue(afterMs) {
   if (isInSight() && app.me.rooms && !isAsking && performance.now() - askedMs >= afterMs) refresh();
 }
 
+on("looked", () => {
+  for (const room of rooms.values()) {
+    const { leaves = [] } = room;
+    const online = leaves.filter((leaf) => leaf.online).length;
+    room.leafCount = leaves.length ? `${counted(online)} of ${counted(leaves.length)} ${leaves[1] ? "leaves" : "leaf"} online` : "";
+  }
+});
 on("looked view", () => refreshIfDue(REFRESH));
 on("link", ({ state }) => {
   if (state !== "on" && fleet.listedMs) doubt("the node does not answer");

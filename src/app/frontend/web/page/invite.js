@@ -33,7 +33,7 @@ function qrCode(rows) {
  * @param {{once?: boolean, validFor?: string}} [terms]
  */
 export const invite = (room, role, as, terms) => want("invite", { room, role, as, ...terms }, async (answer) => {
-  const { room, invitation, expiresMs, localOnly, once, notes = [] } = answer;
+  const { room, invitation } = answer;
   const isPrivate = invitation.includes("#");
   let noLink = "";
   const link = await memberPage().then((url) => `${url}#${invitation}`, ({ message }) => void (noLink = message));
@@ -41,14 +41,7 @@ export const invite = (room, role, as, terms) => want("invite", { room, role, as
   await look();
   if (role) enter(room);
   write("h-invitation", `Invite to the ${isPrivate ? "private" : "public"} room ${room}`);
-  const end = expiresMs && new Date(expiresMs).toLocaleString([], { dateStyle: "long", timeStyle: "short" });
-  const old = answer.existing ? "This is not a new room: it keeps its members. A new room needs another name. " : "";
-  const who = once ? "The first device that uses" : "Whoever has";
-  write("terms", isPrivate
-    ? `${old}${who} this invitation can join${as ? " as " + as : ""}${end ? " until " + end : ""}. Give it only to people you trust.`
-      + notes.map((note) => ` Note: ${note}.`).join("")
-    : "Anybody can join and read this room. The invitation does not end.");
-  write("local", localOnly ? "It works in this network only: the node has no open port and no relay." : "");
+  if (!isPrivate) write("terms", "Anybody can join and read this room. The invitation does not end.");
   write("no-link", noLink && `There is no link and no QR code: ${noLink}.`);
   fill("qr", [rows && qrCode(rows)]);
   $("url").value = link || "";

@@ -1,4 +1,4 @@
-// What a node adds to an invitation: a pairing code, and the question about the mainline DHT.
+// What a node adds to an invitation: the terms of a private one, a pairing code, and the question about the mainline DHT.
 import { $, press, reveal, write } from "./dom.js";
 import { invite } from "./invite.js";
 import { pair, pairing } from "./pairing.js";
@@ -19,6 +19,15 @@ async function offerMainline() {
   reveal({ mainline: state === "off" && ((isLocal && !shown.isAnswered) || wanted || (pairing.number && unasked)) });
 }
 
+/** @param {import("./backend.js").Fields} invitation To a private room. */
+function termsOf({ existing, once, as, expiresMs, notes = [] }) {
+  const end = expiresMs && new Date(expiresMs).toLocaleString([], { dateStyle: "long", timeStyle: "short" });
+  const old = existing ? "This is not a new room: it keeps its members. A new room needs another name. " : "";
+  const who = once ? "The first device that uses" : "Whoever has";
+  return `${old}${who} this invitation can join${as ? " as " + as : ""}${end ? " until " + end : ""}. Give it only to people you trust.`
+    + notes.map((note) => ` Note: ${note}.`).join("");
+}
+
 /** @param {string} state */
 const chooseMainline = (state) => want("mainline", { state }, () => {
   shown.isAnswered = true;
@@ -32,6 +41,8 @@ dialog.onclose = offerMainline;
 on("looked", offerMainline);
 on("invited", (invitation) => {
   shown = invitation;
+  if (shown.isPrivate) write("terms", termsOf(shown));
+  write("local", shown.localOnly ? "It works in this network only: the node has no open port and no relay." : "");
   write("room-code", "");
   reveal({ "code-room": shown.isPrivate && app.mayGrant });
   offerMainline();

@@ -2,7 +2,7 @@
 import { batched, stored, toast } from "./dom.js";
 import { fileName, label, listed, short, visible, withKind } from "./names.js";
 import { notify } from "./notify.js";
-import { app, ask, emit, look, on, redraw, roomOf, rooms } from "./state.js";
+import { app, ask, emit, look, on, redraw, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Past, Room } from "./state.js" */
@@ -12,7 +12,7 @@ export const PAGE = 100;
 /** Items that a room keeps, and that it keeps while the user reads back in it. */
 const KEPT = 400;
 export const KEPT_MOST = 20_000;
-/** Conversations with single peers, rooms whose reading is remembered, and members who are away. */
+/** Rooms whose reading is remembered, and members who are away. */
 const FEW = 64;
 /** Milliseconds by which two clocks may differ although both are set. */
 const CLOCK_SLACK = 60_000;
@@ -230,18 +230,6 @@ export async function readBack(room) {
     before = Math.min(before - 1, ...page.map(({ timeMs }) => timeMs + 1));
   }
   room.hasMore = false;
-}
-
-/**
- * The conversation with a peer, which is listed among the rooms. No room has a space in its name.
- * @param {Fields} peer
- */
-export function talkWith({ peerId, nick, nickTaken }) {
-  const others = [...rooms.values()].filter((room) => room.peer && room !== app.room);
-  const room = roomOf("@ " + peerId);
-  if (!room.peer && others.length >= FEW) rooms.delete((others.find(({ unread }) => !unread) || others[0]).name);
-  if (nick || !room.peer) room.peer = { peerId, nick, nickTaken };
-  return room;
 }
 
 on("message said large", async (event) => {

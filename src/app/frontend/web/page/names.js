@@ -154,16 +154,6 @@ export function card(peer, about, room) {
   return [avatar(peer, room), el("span.lines", el("b", ...(name ? [el("bdi", name)] : named(peer))), " ", el("span.soft", about))];
 }
 
-/**
- * Returns how many leaves of a room are online, or an empty text if it has none.
- * @param {Room} [room]
- */
-export function leavesOnline(room) {
-  const { leaves = [] } = room || {};
-  const online = leaves.filter((leaf) => leaf.online).length.toLocaleString("en");
-  return leaves.length ? `${online} of ${leaves.length.toLocaleString("en")} ${leaves[1] ? "leaves" : "leaf"} online` : "";
-}
-
 /** @param {Room} room */
 export const titleOf = (room) => (room.peer ? label(room.peer) : room.name);
 

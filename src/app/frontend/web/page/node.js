@@ -147,6 +147,8 @@ start({
   },
 });
 
+on("lagged", ({ missed }) => emit({ event: "error", message: `This page was too slow and missed ${missed} events` }));
+on("stopped", () => emit({ event: "error", message: "The node has ended" }));
 on("draw", () => {
   const { me, room } = app;
   const isOnDisk = me.histories?.some((/** @type {Fields} */ history) => history.room === room?.name && history.onDisk);

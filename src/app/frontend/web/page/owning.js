@@ -1,11 +1,11 @@
-// What the owner of a private room does: founding, inviting a person, removing, and making the recovery code.
-import { $, isSure, press, reveal, submit } from "./dom.js";
+// What the owner of a private room does: founding, inviting a person, revoking, removing, and making the recovery code.
+import { $, isSure, press, reveal, submit, toast } from "./dom.js";
 import { invite } from "./invite.js";
 import { tell } from "./messages.js";
 import { label, listed } from "./names.js";
 import { refusal } from "./privacy.js";
 import { makeCode } from "./slash.js";
-import { app, ask, emit, look, on, rooms } from "./state.js";
+import { app, ask, emit, look, on, rooms, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -89,6 +89,11 @@ function offerCode({ room, code }) {
 }
 
 on("recovery_code", offerCode);
+on("revoke", async ({ invitation, room }) => {
+  if (!(await isSure(`End the invitation ${invitation}? Members who came by it stay, but keepers do not.`, "End it"))) return;
+  const why = await want("revoke_invitation", { invitation, room });
+  if (why) toast(why);
+});
 on("invited", ({ room, isFounded }) => {
   const protect = async () => {
     const why = app.mayGrant ? await makeCode(room) : "to make one, open this page on the node's own machine";

@@ -1,7 +1,7 @@
 // The members of the room in sight. In a private room that is its roster, with absent devices and open invitations.
-import { $, button, dated, el, fill, isSure, list, reveal, write } from "./dom.js";
+import { $, button, dated, el, fill, list, reveal, write } from "./dom.js";
 import { card, label } from "./names.js";
-import { app, emit, look, on, redraw, rooms, want } from "./state.js";
+import { app, emit, on, redraw, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -49,15 +49,7 @@ export function rowOf(peer, about, room) {
 const invitationOf = ({ role, name, expiresMs, once, invitationId }) => el("div.card", el("span.lines",
   el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + new Date(expiresMs).toLocaleString([], END),
     once && ", once", invitationId && ", ID " + invitationId)),
-invitationId && app.room?.isOwner && button(invitationId, () => revoke(invitationId, app.room?.name), "Revoke"));
-
-/**
- * @param {string} invitation Its ID.
- * @param {string} [room]
- */
-const revoke = async (invitation, room) =>
-  await isSure(`End the invitation ${invitation}? Members who came by it stay, but keepers do not.`, "End it")
-    && want("revoke_invitation", { invitation, room }, () => void look());
+invitationId && app.room?.isOwner && button(invitationId, () => emit("revoke", { invitation: invitationId, room: app.room?.name }), "Revoke"));
 
 function drawMembers() {
   const { room, me } = app;

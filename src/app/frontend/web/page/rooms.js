@@ -1,7 +1,7 @@
 // The list of rooms, the head of the one in sight, and which part of the page is shown.
 import { $, button, complain, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
-import { summary, talkWith } from "./messages.js";
-import { avatar, givenName, label, leavesOnline, short, titleOf, withKind } from "./names.js";
+import { summary } from "./messages.js";
+import { avatar, givenName, label, short, titleOf, withKind } from "./names.js";
 import { go, place } from "./place.js";
 import { lookAlikeWarning } from "./privacy.js";
 import { app, can, emit, look, on, rooms } from "./state.js";
@@ -76,10 +76,10 @@ function drawList() {
 
 function drawHead() {
   const { room } = app;
-  const { name = "", kind = "", peer, members = [], isOwner } = room || {};
+  const { name = "", kind = "", peer, members = [], isOwner, leafCount } = room || {};
   const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
   const company = members.length && "with " + [...new Set(members.slice(0, 20).map(label))].join(", ");
-  const online = [leavesOnline(room), company].filter(Boolean).join(" · ") || "nobody else is online";
+  const online = [leafCount, company].filter(Boolean).join(" · ") || "nobody else is online";
   const others = app.isLinked ? online : "not connected";
   const readers = kind === "public" ? "Anybody can read this" : "Members only";
   $("talk").dataset.kind = kind;
@@ -122,7 +122,6 @@ on("place", () => {
 on("looked", () => {
   if (app.room && rooms.get(app.room.name) === app.room) return;
   const isFirst = !app.room;
-  if (isFirst && place.room.startsWith("@ ")) talkWith({ peerId: place.room.slice(2) });
   // Where the node does not default to the lobby, only the user opens it.
   const lobby = app.me.needsRoom && app.me.rooms[0];
   const others = [stored("room " + app.backend.kind), ...rooms.keys()].filter((name) => name !== lobby);

@@ -1,6 +1,7 @@
 // The typed commands that only a node has. The member page is built without them.
-import { commands, direct, inviteBy } from "./commands.js";
-import { talkWith, tell } from "./messages.js";
+import { commands, inviteBy } from "./commands.js";
+import { direct, talkWith } from "./direct.js";
+import { tell } from "./messages.js";
 import { enter, view } from "./rooms.js";
 import { app, emit, look, want } from "./state.js";
 

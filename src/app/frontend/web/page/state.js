@@ -15,6 +15,7 @@ import { lookOf } from "./privacy.js";
  * @property {boolean} [isPlain] It carries bare text, so no replies or edits.
  * @property {Fields} [roster] The answer to `members`, in a private room.
  * @property {Fields[]} [leaves] The leaves in the roster, if this node is their hub.
+ * @property {string} [leafCount] How many of them are online, as a text for the room's head.
  * @property {boolean} [isRosterFresh] No event has outdated it.
  * @property {Map<string, Fields>} [named] The devices that owners have named, also removed ones.
  * @property {Set<string>} [faces] How the names of the roster's people look.
@@ -57,7 +58,7 @@ const handlers = new Map();
  * changed, `place` when the user moves, `showing` before and `shown` after another room comes into sight, `view` for another part
  * of the page, `item` for a new item of a room, and `leaving` when the page may be about to end.
  * The parts that only a node's page has also get `peers`, `facts`, `person`, `invited`, `pairing_begun`,
- * `recovery_code` and `readings`.
+ * `recovery_code`, `revoke` and `readings`.
  * @param {string} names
  * @param {(event: Fields) => unknown} handler
  */
