@@ -1,5 +1,5 @@
 // What the owner of a private room does: founding, inviting a person, revoking, removing, and making the recovery code.
-import { $, isSure, press, reveal, submit, toast } from "./dom.js";
+import { $, isSure, press, reveal, submit, toast, write } from "./dom.js";
 import { invite } from "./invite.js";
 import { tell } from "./messages.js";
 import { label, listed } from "./names.js";
@@ -68,27 +68,40 @@ submit("named", "guest", async (name) => {
   return why;
 });
 press("make-recovery", () => makeCode());
+
+/** For each state of a recovery code: what is true until the user confirms it, after a yes, and after a no, if that is a choice. */
+const CODE_TEXTS = {
+  proposed: ["It is stored nowhere, and works only after you confirm it here.", "The recovery code works from now on.",
+    "The code is void. To make another, open Members."],
+  stored: ["It works already, and this node stores it until you confirm it here.", "The recovery code works, and this node no longer stores it.",
+    "The code still works, and this node still stores it. To see it again, open Members."],
+  unanswered: ["It may work already. Confirm it again to be sure.", "The recovery code works."],
+};
+
 /**
- * Shows a recovery code that has no effect yet. If the page ends before the user confirms it, another can be made.
+ * Shows a recovery code, and asks the user to confirm it.
  * @param {Fields} preview
+ * @param {keyof typeof CODE_TEXTS} state
  */
-function offerCode({ room, code }) {
-  const text = `This will be the recovery code of ${room}. Write it down, and keep it away from your devices: it is stored nowhere, `
-    + "and works only after you confirm it here. Whoever has it can take the room with 'warren recover', also from a thief.";
+function offerCode({ room, code }, state) {
+  const [effect, confirmed, declined] = CODE_TEXTS[state];
+  const text = `This is the recovery code for ${room}. Write it down, and keep it away from your devices. ${effect} `
+    + "Whoever has it can take the room with 'warren recover', also from a thief.";
   /** @param {boolean} isYes */
   const answer = async (isYes) => {
-    if (!isYes) return "The code is void. To make another, open Members.";
+    if (!isYes) return declined;
     const { why, error, notStored } = await ask("recovery_code", { room, code });
     // The node may have got the command. To repeat it does no harm.
-    if (why && !error) offerCode({ room, code });
+    if (why && !error) offerCode({ room, code }, "unanswered");
     if (why || notStored) emit("error", { error: "trouble", message: why ? `The recovery code is not confirmed: ${why}` : notStored });
-    else tell("The recovery code works from now on.", rooms.get(room));
+    else tell(confirmed, rooms.get(room));
     look();
   };
-  emit("question", { text, code, yes: "I have written it down", no: "Not now", answer });
+  emit("question", { text, code, yes: "I have written it down", no: declined && "Not now", answer });
 }
 
-on("recovery_code", offerCode);
+// A room that a script has founded has a code already, which the node stores until somebody has seen it.
+on("recovery_code", (preview) => offerCode(preview, preview.hasRecoveryCode ? "stored" : "proposed"));
 on("revoke", async ({ invitation, room }) => {
   if (!(await isSure(`End the invitation ${invitation}? Members who came by it stay, but keepers do not.`, "End it"))) return;
   const why = await want("revoke_invitation", { invitation, room });
@@ -104,6 +117,7 @@ on("invited", ({ room, isFounded }) => {
 });
 on("draw", () => {
   const mayOwn = app.room?.isOwner && app.mayGrant;
-  const lacksCode = app.room?.roster?.hasRecoveryCode === false || Boolean(app.room?.roster?.recoveryCodeWaits);
-  reveal({ "invite-person": mayOwn, "make-recovery": mayOwn && lacksCode });
+  const { hasRecoveryCode, recoveryCodeWaits } = app.room?.roster || {};
+  write("make-recovery", recoveryCodeWaits ? "Show recovery code" : "Make a recovery code");
+  reveal({ "invite-person": mayOwn, "make-recovery": mayOwn && (hasRecoveryCode === false || recoveryCodeWaits) });
 });
