@@ -124,11 +124,7 @@ start({
   upload({ blob, ...labels }, onProgress) {
     const send = async () => {
       await ask({ cmd: "send_large", subject: "attachment", size: blob.size, ...labels });
-      await writeParts(blob, (bytes) => ask({ cmd: "append", bytes }), onProgress).catch((answer) => {
-        if (answer.error !== "not_stored") throw answer;
-        // The file is sent, and must not be sent twice.
-        emit({ ...answer, error: "trouble" });
-      });
+      await writeParts(blob, (bytes) => ask({ cmd: "append", bytes }), onProgress);
     };
     return (sending = sending.then(send, send));
   },

@@ -4,13 +4,15 @@ import { $, complain, el, icon, iconButton, isSure, sized, toast } from "./dom.j
 import { toEnd } from "./log.js";
 import { remember } from "./messages.js";
 import { prepared } from "./photo.js";
-import { app, on } from "./state.js";
+import { app, emit, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
 
 /** The largest value that a room takes: LARGE_BYTES in src/base/limits/bodies.rs. */
 const LARGE_BYTES = 16 * 1024 * 1024;
+/** The errors after which a file is in the room all the same, and must not be sent twice. */
+const PUBLISHED = ["not_stored", "undelivered"];
 
 /** @type {Promise<unknown>} Files are prepared one by one, and Send waits for them. */
 let staging = Promise.resolve();
@@ -94,9 +96,13 @@ export async function sendStaged(room, caption, reply) {
     try {
       if (room.peer) await app.backend.sendFile?.(room.peer.peerId, name, blob, onProgress);
       else await app.backend.upload({ room: room.name, name, mediaType, blob, original: file.isUnread, ...links }, onProgress);
-    } catch (error) {
-      for (const other of files) setBusy(other, false);
-      return `${name} was not sent${caption && ", and so neither was your text"}: ${Object(error).message.replace(/^not sent: /, "")}`;
+    } catch (failure) {
+      const { error, message } = Object(failure);
+      if (room.peer || !PUBLISHED.includes(error)) {
+        for (const other of files) setBusy(other, false);
+        return `${name} was not sent${caption && ", and so neither was your text"}: ${message.replace(/^not sent: /, "")}`;
+      }
+      emit("error", { error: "trouble", message });
     }
     unstage(room, file);
     remember(room);
