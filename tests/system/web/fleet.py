@@ -129,6 +129,23 @@ def readings_of(hub: Local, name: str, subject: str, times: list[float], text: C
     return [{**message, "text": text(at), "timeMs": ms} for at, ms in enumerate(times)]
 
 
+def out_of_sight(page: Devices, hub: Local) -> None:
+    """Made-up sensors stop behind a page of rows, and behind more than one round of leaves that never publish."""
+    now = time.time() * 1000
+    leaf = {"room": ROOM, "role": "leaf", "group": "sensor", "online": True, "lastSeenMs": now, "faults": []}
+    names = [*(f"relay{n}" for n in range(110)), "well", "wind", "yard", "zinc"]
+    devices = [{**leaf, "peerId": f"id-{name}", "name": name} for name in names]
+    local = {**leaf, "peerId": hub.id, "name": "hub", "role": "owner", "group": None, "local": True}
+    older = [now - step * MINUTE for step in range(20, 0, -1)]
+    history = {f"{name}/#": readings_of(hub, name, "temp", older, str) for name in ["well", "wind", "yard"]}
+    many = [reading for n in range(8) for reading in readings_of(hub, "zinc", f"cell{n}", older, str)]
+    history["zinc/#"] = sorted(many, key=lambda reading: reading["timeMs"])
+    for name, count in [("wind", 1), ("yard", 5)]:
+        page.receive(readings_of(hub, name, "temp", [now + step * MINUTE for step in range(count)], str))
+    page.forge(devices=[*devices, local], nodeMs=now + 60 * MINUTE, history=history)
+    page.counts("111 online · 0 offline · 4 silent · 0 waiting · 0 with faults")
+
+
 def thousand(page: Devices, hub: Local) -> None:
     """The devices and their readings are made up here, because 1,000 processes are too many for this check."""
     now = time.time() * 1000
@@ -219,6 +236,7 @@ def table(warren: str, home: str, page: Devices) -> None:
         late_reading(page, hub)
         long_history(page, hub, leaves[2])
         member(page, laptop)
+        out_of_sight(page, hub)
         thousand(page, hub)
         elsewhere(page, laptop, leaves[1])
 

@@ -32,10 +32,11 @@ ROWS = """return [...document.querySelectorAll("#device-rows tr")].map((row) => 
 # The page asks for the devices when it comes into sight, and otherwise only every 5 s.
 REFRESH = "document.dispatchEvent(new Event('visibilitychange'))"
 # Exposes the page's `socket`, and merges `window.forged` into each answer to `devices`: `devices` replaces the list,
-# and `nodeMs` the time by the node's clock.
+# and `nodeMs` the time by the node's clock. `forged.history` has the messages for a filter of subjects.
 INTERCEPT = """window.forged = {};
-const { send } = WebSocket.prototype;
+const { send } = WebSocket.prototype, commands = new Map();
 WebSocket.prototype.send = function (line) {
+  commands.set(JSON.parse(line).id, JSON.parse(line));
   send.call(this, line);
   if (window.socket === this) return;
   window.socket = this;
@@ -46,6 +47,8 @@ WebSocket.prototype.send = function (line) {
       event.devices = forged.devices ?? event.devices;
       for (const device of event.devices) if (device.local) device.lastSeenMs = forged.nodeMs ?? device.lastSeenMs;
     }
+    const { subject, limit } = commands.get(event.id) ?? {};
+    if (event.cmd === "history") event.messages = forged.history?.[subject]?.slice(-limit) ?? event.messages;
     onmessage({ data: JSON.stringify(event) });
   };
 };"""

@@ -5,12 +5,13 @@ import { menuButton } from "./device-actions.js";
 import { drawTable, table } from "./device-table.js";
 import { closeDevice, deviceView, drawDevice } from "./device-view.js";
 import { $, batched, button, dated, el, fill, iconButton, reveal, sentence, write } from "./dom.js";
-import { fleet, isInSight, judge, refresh, refreshIfDue } from "./fleet.js";
+import { fleet, isInSight, judge, now, refresh, refreshIfDue } from "./fleet.js";
 import { go, place } from "./place.js";
-import { isUnheard, loadOlder, loadRoom, needsOlder } from "./readings.js";
+import { loadOlder, loadRoom, mayBeSilent, needsOlder } from "./readings.js";
 import { app, on } from "./state.js";
 
 /** @import { Device } from "./fleet.js" */
+/** @import { Author } from "./readings.js" */
 
 /** Ms between two drawings while readings arrive. */
 const REDRAW = 1000;
@@ -18,7 +19,7 @@ const REDRAW = 1000;
 const TICK = 2000;
 /** Ms after which the devices are asked for although the page's own poll has not returned, as when the node hangs. */
 const OVERDUE = 6000;
-/** Leaves out of sight whose older history is searched, to find the silent ones. A search may read the whole history. */
+/** Searches for silent leaves after each listing of the devices. A search may read the whole history, so the node gets pauses. */
 const SEARCHES = 50;
 
 /** @type {Device[]} The devices on the screen. */
@@ -33,17 +34,20 @@ const detail = () => /^([^~]*)~?(.*)/s.exec(place.detail)?.slice(1) || [];
 /** @type {(peerId: string, filter: string, isCorrection?: boolean) => void} */
 const open = (peerId, filter, isCorrection) => go({ view: "devices", detail: peerId + (filter && "~" + filter) }, isCorrection);
 
-/** Loads the recent values of all devices, then older values for those on the screen, and then for connected leaves without any. */
+/** Loads the recent values of all devices, then older values for those on the screen, and then for leaves that may be silent. */
 async function loadValues() {
   if (isLoading || fleet.doubt || !fleet.listedMs) return;
   isLoading = true;
   try {
     const devices = [...fleet.devices.values()];
     for (const room of app.me.rooms) await loadRoom(room, devices.filter(({ rooms }) => rooms.includes(room)).length || 1);
-    const unheard = devices.filter(({ entry }) => entry.online).flatMap(({ authors }) => authors).filter(isUnheard).slice(0, SEARCHES);
+    const connected = devices.filter(({ entry }) => entry.online).flatMap(({ authors }) => authors);
+    /** @param {Author} author */
+    const isSuspect = (author) => mayBeSilent(author, now());
+    const suspects = connected.filter(isSuspect).slice(0, SEARCHES);
     // The devices on the screen may change during a search.
     while (isInSight()) {
-      const author = [...shown.flatMap(({ authors }) => authors), ...unheard].find(needsOlder);
+      const author = shown.flatMap(({ authors }) => authors).find(needsOlder) || suspects.find(isSuspect);
       if (!author || !await loadOlder(author)) break;
     }
   } finally {

@@ -90,6 +90,9 @@ export function usualInterval(value) {
   return value.usualMs;
 }
 
+/** @type {(ageMs: number, intervalMs: number) => boolean} */
+const isOverdue = (ageMs, intervalMs) => ageMs > Math.max(GRACE, MISSED * intervalMs);
+
 /**
  * Returns the values of an author whose regular readings have stopped. While its last readings may be unread, it has none.
  * @param {Author} author
@@ -100,7 +103,7 @@ export function lateValues(author, nowMs) {
   const values = valuesOf(author);
   const heardMs = Math.max(...values.map(({ timeMs }) => timeMs));
   return values.filter((value) =>
-    usualInterval(value) && nowMs - value.timeMs > Math.max(GRACE, MISSED * usualInterval(value)) && heardMs - value.timeMs < RETIRED);
+    usualInterval(value) && isOverdue(nowMs - value.timeMs, usualInterval(value)) && heardMs - value.timeMs < RETIRED);
 }
 
 /**
@@ -247,20 +250,41 @@ export async function loadRoom(room, devices) {
 }
 
 /**
+ * Whether an author is a leaf whose older history is unread.
+ * @param {Author} author
+ */
+const hasOlder = (author) => Boolean(author.device && unreadBefore.get(author.room)) && !searched.has(keyOf(author));
+
+/**
+ * Returns how many readings it takes to judge all values of an author.
+ * @param {Author} author
+ */
+const wantedReadings = (author) => FEW * (authors.get(keyOf(author))?.values.size || 1);
+
+/**
  * Whether the part of the history that was not loaded may have more to show for a leaf.
  * @param {Author} leaf
  */
-export function needsOlder(leaf) {
-  const key = keyOf(leaf);
-  const { recent = 0, values } = authors.get(key) || {};
-  return Boolean(leaf.device && unreadBefore.get(leaf.room)) && !searched.has(key) && recent < FEW * (values?.size || 1);
-}
+export const needsOlder = (leaf) => hasOlder(leaf) && (authors.get(keyOf(leaf))?.recent || 0) < wantedReadings(leaf);
 
 /**
  * Whether an author is a leaf without a message among the latest ones of its room.
  * @param {Author} author
  */
-export const isUnheard = (author) => Boolean(author.device) && !authors.get(keyOf(author))?.recent;
+const isUnheard = (author) => Boolean(author.device) && !authors.get(keyOf(author))?.recent;
+
+/**
+ * Whether the older history may show that a leaf is silent: it is unheard, or a value has paused after too few known readings.
+ * @param {Author} leaf
+ * @param {number} nowMs
+ */
+export function mayBeSilent(leaf, nowMs) {
+  if (!hasOlder(leaf)) return false;
+  const beforeMs = unreadBefore.get(leaf.room) || 0;
+  // If only one reading is known, the one before it is in the unread part.
+  return isUnheard(leaf) || valuesOf(leaf).some(({ timeMs, times }) =>
+    timeMs >= beforeMs && times.length <= INTERVALS && isOverdue(nowMs - timeMs, times[times.length - 1] - (times.at(-2) ?? beforeMs)));
+}
 
 /**
  * Searches the older history for the last messages of a leaf, and returns whether the node has answered.
@@ -268,10 +292,12 @@ export const isUnheard = (author) => Boolean(author.device) && !authors.get(keyO
  */
 export async function loadOlder(leaf) {
   const { room, device } = leaf;
-  const { messages } = await ask("history", { room, subject: device + "/#", limit: POINTS, before: unreadBefore.get(room) });
+  const limit = Math.max(POINTS, wantedReadings(leaf));
+  const { messages } = await ask("history", { room, subject: device + "/#", limit, before: unreadBefore.get(room) });
   if (!messages) return false;
-  searched.add(keyOf(leaf));
   for (const message of messages) record(message, false);
+  // A leaf that turns out to have many subjects needs a longer search.
+  if (messages.length < limit || wantedReadings(leaf) <= limit) searched.add(keyOf(leaf));
   emit("readings");
   return true;
 }
