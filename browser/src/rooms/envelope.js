@@ -34,6 +34,7 @@ const Content = message({
   echoes: [19, bytes],
   borrowed: [21, bool],
   links: [22, bytes],
+  release: [25, string],
 });
 
 const isName = (word, most) => word !== "" && utf8(word).length <= most && !UNPRINTABLE.test(word);

@@ -337,7 +337,9 @@ export class Room {
     if (this.#interval === limits.PRESENCE_REPEAT) this.#compare(this.neighbours[now % this.neighbours.length]);
     this.#announced = now;
     this.#interval = limits.PRESENCE_REPEAT;
-    this.#publish({ kind: HERE, addrs: this.#client.swarm.reservations.addrs().map(address.encode) });
+    // Nodes keep this word in the roster as the device's version, and so know that it takes no direct messages.
+    const release = this.access ? "page" : "";
+    this.#publish({ kind: HERE, release, addrs: this.#client.swarm.reservations.addrs().map(address.encode) });
     if (this.#owesQuestion) this.#publish({ kind: MISSING });
     this.#owesQuestion = false;
   }

@@ -42,7 +42,8 @@ pub(crate) struct Header {
     /// When each message was first published, as varints, if the messages were passed between a leaf and its
     /// hub.
     pub(crate) taken: Vec<u8>,
-    /// The author's version of warren. Only announcements in private rooms have this field and the next.
+    /// The author's version of warren, or `page` for a member page. Only announcements in private rooms have
+    /// this field and the next.
     pub(crate) release: String,
     /// Number of the author's messages that no other member is known to have.
     pub(crate) backlog: u64,

@@ -13,8 +13,8 @@ const BROWSERS = 256;
 /** Conversations with single peers that are listed. */
 const CONVERSATIONS = 64;
 
-/** The node calls a message `sent` while it is in its own outbox. */
-const STATES = { sent: "not delivered yet", held: "in the mailbox", delivered: "delivered", expired: "not delivered" };
+/** The node calls a message `sent` while it is in its own outbox, which it may never leave. */
+const STATES = { sent: "undelivered, in the outbox", held: "in the mailbox", delivered: "delivered", expired: "not delivered" };
 
 app.browsers = new Set(stored("browsers")?.split(" "));
 
@@ -22,12 +22,13 @@ app.browsers = new Set(stored("browsers")?.split(" "));
 const fateOf = (state, peerId) => (state === "sent" && app.browsers.has(peerId) ? "cannot be delivered to a member page" : STATES[state]);
 
 /**
- * Remembers which of the connected peers are member pages. The node knows that only while they are connected.
- * @param {Fields[]} peers
+ * Remembers which peers are member pages.
+ * @param {Fields[]} peers Connected peers, or the devices of a roster.
  */
 export function noteBrowsers(peers = app.peers) {
-  for (const { peerId, agent } of peers) {
-    if (!agent?.startsWith("warren-page/") || app.browsers.has(peerId)) continue;
+  for (const { peerId, agent, version } of peers) {
+    const isBrowser = version === "page" || agent?.startsWith("warren-page/");
+    if (!isBrowser || app.browsers.has(peerId)) continue;
     app.browsers = new Set([...app.browsers, peerId].slice(-BROWSERS));
     stored("browsers", [...app.browsers].join(" "));
     for (const item of rooms.get("@ " + peerId)?.items || []) item.fate = fateOf(item.state, peerId);
@@ -81,6 +82,7 @@ commands.sendToPeer = async (room, text, kind, onSent) => {
   return why || !text ? why : direct({ peerId, text }, onSent);
 };
 on("peers", () => noteBrowsers());
+on("looked", () => noteBrowsers([...rooms.values()].flatMap(({ roster }) => roster?.devices || [])));
 on("direct direct_state", addDirect);
 on("started lagged", async () => {
   // A reload returns to the conversation that was in sight.
