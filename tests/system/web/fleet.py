@@ -115,6 +115,7 @@ def member(page: Devices, laptop: Local) -> None:
     page.press(f"#device-rows [data-key='Actions for{laptop.id}']")
     actions = page.all("#device-menu button")
     check("an owner can rename and remove a member", "Rename" in actions and actions[-1].startswith("Remove"), actions)
+    page.pictures("device-menu", examined=[])
     page.tab.look(*LOOKS["phone-light"])
     right = page.tab.run("return document.querySelector('#device-menu').getBoundingClientRect().right")
     check("the menu stays in a window that narrows", right <= LOOKS["phone-light"][0], right)
