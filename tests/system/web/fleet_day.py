@@ -97,6 +97,7 @@ def details(page: Devices, plant: Plant, cellar: Local, last_ms: float) -> None:
     plant.hub.ok("allow", peer=cellar.id, rights="1883")
     page.press(f"#device-rows [data-key='{cellar.id}']")
     page.reaches("a device's view has its permissions", lambda: "It may use here1883" in page.tab.text("#device-facts"))
+    check("it lacks the outcome of another device's renaming", not page.tab.text("#devices-done"))
     facts = dict(zip(page.all("#device-facts dt"), page.all("#device-facts dd"), strict=True))
     version = plant.hub.ok("devices")["devices"][0]["version"]
     check("it has its path, version and ID",

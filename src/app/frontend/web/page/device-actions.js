@@ -30,7 +30,7 @@ document.body.append(menu, dialog);
  */
 function propose({ verb, name, parts, act, done, isAllowed = app.mayGrant }) {
   const error = el("p.error", { role: "alert" }, !isAllowed && NOT_ALLOWED);
-  const yes = el("button.main", verb, { hidden: !isAllowed });
+  const yes = el("button.main", verb, { hidden: !isAllowed, value: verb });
   /** @param {Event} event */
   const onsubmit = async (event) => {
     event.preventDefault();
@@ -85,7 +85,7 @@ function removeLeaf({ room, peerId, name, waiting }) {
     verb: waiting ? "Refuse" : "Remove",
     name,
     parts: [
-      el("p", `The device ${short(peerId)} is shut out of ${room} for good. It can come back only with an empty state directory.`),
+      el("p", `The device ${short(peerId)} will be shut out of ${room} for good. It can come back only with an empty state directory.`),
       el("label.row", closing, "It may be stolen: also close its invitation. New devices with the same image then wait for approval."),
     ],
     act: () => ask("remove", { room, peerId, keepInvitation: !closing.checked }),

@@ -80,7 +80,8 @@ function figureOf(value, all, [rangeName, lengthMs, stepMs], isLate) {
   const summary = points.length ? `${counted(points.length)} reading${points[1] ? "s" : ""} from ${low} to ${high}` : "No readings";
   return el("figure",
     el("figcaption", el("bdi", value.name), " ", el("b", el("bdi", value.text)), " ",
-      el(isLate ? "span.problem" : "span.soft", age(value.takenMs), usualMs && ", usually every " + duration(usualMs))),
+      el(isLate ? "span.problem" : "span.soft", age(value.takenMs),
+        usualMs && ", usually every " + (usualMs < 1000 ? Math.round(usualMs) + " ms" : duration(usualMs)))),
     points.length && plot(points, period, stepMs, usualMs || undefined),
     (all || value.numbers.some(Number.isFinite)) && el("p.soft", `${summary} in the last ${rangeName.replace(/^1 /, "")}`));
 }

@@ -95,7 +95,11 @@ $("devices").append(
   deviceView);
 $("to-devices").append(el("span.badge", { id: "devices-count" }));
 
-on("open_device", ({ peerId }) => open(peerId, detail()[1]));
+on("open_device", ({ peerId }) => {
+  // The outcome of an earlier action would seem to be about this device.
+  write("devices-done", "");
+  open(peerId, detail()[1]);
+});
 on("filter_devices", ({ filter, isTyped }) => open("", filter, isTyped));
 on("fleet view", update);
 on("view", () => {
