@@ -64,9 +64,7 @@ mod minifying {
                 // An editor may keep hidden files there.
                 _ if entry.file_name().as_encoded_bytes().starts_with(b".") => continue,
                 Some("js") => script(&source()?).map_err(|why| format!("{}: {why}", path.display()))?,
-                Some("css") => {
-                    bare_lines(&source()?, ["/*", "*/"], " ").replace("; ", ";").replace(" { ", "{")
-                }
+                Some("css") => styles(&source()?),
                 Some("html") => bare_lines(&source()?, ["<!--", "-->"], "\n"),
                 _ => continue,
             };
@@ -85,6 +83,15 @@ mod minifying {
         let names = Mangler::new().build(&parsed.program).scoping;
         let printer = Codegen::new().with_options(CodegenOptions::minify()).with_scoping(Some(names));
         Ok(printer.build(&parsed.program).code)
+    }
+
+    /// Leaves out comments, and the spaces around punctuation. No string in the styles may have such spaces.
+    fn styles(source: &str) -> String {
+        let mut text = bare_lines(source, ["/*", "*/"], " ");
+        for (long, short) in [("; ", ";"), (" { ", "{"), (": ", ":"), (";}", "}")] {
+            text = text.replace(long, short);
+        }
+        text
     }
 
     /// Leaves out comments, indentation and empty lines, and joins the lines by `separator`.
