@@ -48,7 +48,8 @@ export class Offer {
       if (!this.isUnread || this.#asked.has(connection) || !connection.protocols.includes(notices.PROTOCOL)) continue;
       this.#asked.add(connection);
       const room = { access, onNews: access?.receive.bind(access), onProof() {} };
-      await connection.ask(notices.PROTOCOL, (/** @type {object} */ stream) => notices.ask(stream, connection, room)).catch(debug);
+      const mayApply = false;
+      await connection.ask(notices.PROTOCOL, (/** @type {object} */ stream) => notices.ask(stream, connection, room, mayApply)).catch(debug);
     }
   }
 

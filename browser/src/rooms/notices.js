@@ -42,17 +42,20 @@ function newsFor(access, peer, isDifferent) {
   return { notice: access.notice, ...(isDifferent && { lineage: access.lineage.shared.encode(), forks: forksFor(access, peer) }) };
 }
 
-export async function ask(stream, connection, room) {
+/** Compares notices with a peer. Unless `mayApply`, the page shows no admission, by which an owner would list it. */
+export async function ask(stream, connection, room, mayApply = true) {
   const { access } = room, { secret } = access, { peer } = connection, own = standing(access, peer), salt = random(16);
   // An owner that does not list this page has to ask for the lost notice, and does so only after a question without a digest.
   if (access.lost && !access.isListed && access.member(peer)?.isOwner) own.digest = EMPTY;
-  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...own, hasLost: Boolean(access.lost), pushesAdmissions: !access.isListed });
+  const pushesAdmissions = mayApply && !access.isListed;
+  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...own, hasLost: Boolean(access.lost), pushesAdmissions });
   // A peer that does not know the room ends the stream.
   if (!(await stream.hasMore())) return;
   const answer = await stream.receive(Message, MESSAGE_BYTES);
   ensure(equal(answer.room, hash("answer", salt, secret.room)), "the peer does not know the room");
   const news = lacks(answer, own) && newsFor(access, peer, differ(answer, own));
-  if (news || answer.pushesAdmissions) stream.send(Message, { ...news, admissions: answer.pushesAdmissions ? access.admissions : [] });
+  const isAskedToShow = mayApply && answer.pushesAdmissions;
+  if (news || isAskedToShow) stream.send(Message, { ...news, admissions: isAskedToShow ? access.admissions : [] });
   room.onNews(answer, peer);
   access.onAdmissions(answer.admissions, peer);
   room.onProof(connection, answer.proof);
