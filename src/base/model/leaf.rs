@@ -5,7 +5,10 @@
 use std::time::Duration;
 
 use super::{Content, Message, Nick, Room, roster_name};
-use crate::base::hash::sha256;
+use crate::base::{
+    faults::{FaultList, Kind, faults},
+    hash::sha256,
+};
 
 /// The first level of the subjects that go down to all leaves.
 pub(crate) const ALL: &str = "all";
@@ -98,13 +101,27 @@ pub(crate) struct LinkState {
 }
 
 /// The room in which this node is a leaf.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct LeafRoom {
     pub(crate) room: Room,
     /// This node's name as a leaf, which is the first level of the subjects that it publishes.
     pub(crate) name: Nick,
     /// Whether the hub currently accepts messages.
     pub(crate) is_linked: bool,
+    /// Set if the hub has renamed this leaf since the node started.
+    pub(crate) renamed: Option<Renamed>,
+}
+
+/// The fault list of a renamed leaf. Scripts that still use a former name lose each reading, and nobody may
+/// read their errors, so such a refusal is also a fault.
+#[derive(Clone)]
+pub(crate) struct Renamed(pub(crate) FaultList);
+
+impl PartialEq for Renamed {
+    /// A node has only one fault list.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl LeafRoom {
@@ -121,7 +138,7 @@ impl LeafRoom {
         }
     }
 
-    /// Checks that the leaf may publish under a subject.
+    /// Checks that the leaf may publish under a subject. See [`Renamed`] for the fault that this may report.
     pub(crate) fn check_subject(&self, subject: &str) -> Result<(), String> {
         let LeafRoom { room, name, .. } = self;
         if subject.rsplit('/').next() == Some(GAP) {
@@ -130,7 +147,17 @@ impl LeafRoom {
         if scope(subject) == name.as_str() && !is_downward(subject) {
             return Ok(());
         }
-        Err(format!("this node is a leaf, and writes only under its name, as '{room}/{name}/temp'"))
+        let why = format!("this node is a leaf, and writes only under its name, as '{room}/{name}/temp'");
+        // A chat message has no subject.
+        if let Some(Renamed(faults)) = &self.renamed
+            && !subject.is_empty()
+        {
+            let message = format!(
+                "messages were refused since the hub renamed this leaf, so change its scripts: {why}"
+            );
+            faults!(faults, Kind::Configuration).report_intermittent(&"leaf subjects", message);
+        }
+        Err(why)
     }
 }
 

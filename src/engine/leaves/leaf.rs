@@ -19,7 +19,7 @@ use crate::{
         faults::{FaultList, Kind, faults},
         model::{
             Invitation, Nick, Room,
-            leaf::{self, LeafRoom},
+            leaf::{self, LeafRoom, Renamed},
             profile::Profile,
             unprintable,
         },
@@ -48,6 +48,8 @@ pub(crate) struct Leaf {
     obstacle: Option<String>,
     /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
+    /// Whether the hub has renamed this leaf since the node started.
+    is_renamed: bool,
     /// The enrolled name, under which the hub has accepted this leaf, and the node's nickname. It is set only
     /// while a fault reports that the two differ.
     name_mismatch: Option<[Nick; 2]>,
@@ -74,6 +76,7 @@ impl Leaf {
             confirmations: Vec::new(),
             obstacle: None,
             new_name: None,
+            is_renamed: false,
             name_mismatch: None,
             faults: faults.clone(),
         }
@@ -216,6 +219,7 @@ impl Leaf {
             room: room.clone(),
             name,
             is_linked: links.has(hub),
+            renamed: self.is_renamed.then(|| Renamed(self.faults.clone())),
         }));
         // The offset up to which the hub has acknowledged this leaf's messages.
         let hub_acknowledged =
@@ -332,6 +336,7 @@ impl Leaf {
             if self.uplink.name.as_ref() == Some(rooms.membership().nick()) {
                 self.new_name = Some(name.clone());
             }
+            self.is_renamed |= self.uplink.name.is_some();
             self.uplink.name = Some(name);
             self.uplink.save();
         }

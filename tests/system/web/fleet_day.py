@@ -76,8 +76,15 @@ def rename(page: Devices, plant: Plant, garden: Local) -> None:
     page.tab.shows("#devices-done", "garden is renamed")
     check("a leaf is renamed", page.row("orchard") and not page.row("garden"), page.names())
     until("the leaf's new name", lambda: garden.ok("whoami")["nick"] == "orchard")
+    garden.ok("send", room=ROOM, subject="orchard/load", text="1", queue=True)
+    check("a renamed leaf that uses its new name has no fault", not garden.ok("status")["faults"])
+    check("it refuses its former name", not garden.does("send", room=ROOM, subject="garden/load", text="2"))
+    page.reaches("that refusal is a fault in its row", lambda: page.row("orchard")["faults"] == "configuration")
+    advice = garden.ok("status")["advice"]
+    check("the leaf's status says what to do", "change its scripts" in advice, advice)
     # The leaf starts with its old --nick, which is a fault.
-    plant.restart(garden)
+    restarted = plant.restart(garden)
+    until("the fault of the nickname", lambda: "start it with that nickname" in str(restarted.ok("status")["faults"]))
     page.reaches("a leaf's fault is in its row", lambda: page.row("orchard")["faults"] == "configuration")
     page.choose(garden, "Details")
     page.tab.shows("#device-faults", "Configuration")
