@@ -51,6 +51,9 @@ const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_secs(60);
 /// Age from which a message counts as part of a backlog, and is acknowledged without delay.
 const BACKLOG_AGE_MS: u64 = 2000;
 
+/// Seconds for which a link usually outlasts its far end: QUIC's keep-alive interval plus its idle timeout.
+const DETECTION_SECS: u32 = 30;
+
 pub(super) struct Link {
     /// The other end of the link.
     pub(super) far_end: FarEnd,
@@ -490,7 +493,7 @@ impl Link {
                 self.output.close();
             }
         }
-        self.note_contact(bridge);
+        self.note_open(bridge);
         read
     }
 
@@ -499,6 +502,15 @@ impl Link {
         let seconds = (bridge.time_ms() / 1000) as u32;
         if let Some(progress) = bridge.link_progress(&self.far_end) {
             progress.last_contact_secs = seconds;
+        }
+    }
+
+    /// Records that the link was open until now. That shows only that the far end lived [`DETECTION_SECS`]
+    /// ago, but keeps the latest contact of an idle link recent.
+    pub(super) fn note_open(&self, bridge: &mut Bridge<'_>) {
+        let seconds = ((bridge.time_ms() / 1000) as u32).saturating_sub(DETECTION_SECS);
+        if let Some(progress) = bridge.link_progress(&self.far_end) {
+            progress.last_contact_secs = progress.last_contact_secs.max(seconds);
         }
     }
 

@@ -265,6 +265,7 @@ impl Links {
         self.log_ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far_end.is_hub();
         let mut link = Box::new(Link::new(far_end, self.latest_link_number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
+        link.note_contact(bridge);
         // If the far end has stored messages that this node sent since it last started, an earlier link was
         // already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
@@ -306,7 +307,11 @@ impl Links {
         bridge: &mut Bridge<'_>,
     ) {
         let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) else { return };
-        link.note_contact(bridge);
+        if frame.is_some() {
+            link.note_contact(bridge);
+        } else {
+            link.note_open(bridge);
+        }
         match frame.as_ref().and_then(|(frame, _)| frame.faults.as_ref()).map(FaultKinds::from_report) {
             Some(faults) if faults.is_empty() => _ = self.leaf_faults.remove(&peer),
             Some(faults) => self.leaf_faults.insert(peer, faults),

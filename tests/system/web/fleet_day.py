@@ -129,10 +129,15 @@ def details(page: Devices, plant: Plant, cellar: Local, last_ms: float) -> None:
 
 def find_dead(page: Devices, plant: Plant, cellar: Local, shed: Local) -> None:
     """The node's clock is made up, so that the test need not wait."""
+    shed.process.send_signal(signal.SIGSTOP)
+    hung_ms = time.time() * 1000
     last_ms = take_readings(plant, cellar)
     page.forge(nodeMs=last_ms)
-    shed.stop()
+    shed.process.kill()
+    shed.process.wait()
     page.counts("4 online · 1 offline · 0 silent · 0 waiting · 1 with faults")
+    [seen_ms] = [one["lastSeenMs"] for one in plant.hub.ok("devices")["devices"] if one["peerId"] == shed.id]
+    check("a leaf was last seen before it hung, and not when its link ended", seen_ms <= hung_ms, seen_ms - hung_ms)
     page.forge(nodeMs=last_ms + 15 * MINUTE)
     page.counts("3 online · 1 offline · 1 silent · 0 waiting · 1 with faults")
     row = page.rows()[0]
