@@ -561,6 +561,7 @@ fn code(refusal: &Refusal) -> &'static str {
         | Refusal::NoPublicRooms(_)
         | Refusal::NewPublicRoom { .. }
         | Refusal::PlainOnly
+        | Refusal::LeafName(_)
         | Refusal::Private(_) => "private",
         Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",

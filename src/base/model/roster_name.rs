@@ -25,8 +25,8 @@ const PERSON_BYTES: usize = limits::NICK_BYTES - 1 - limits::PEER_ID_END;
 /// The error for an invalid roster name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{0}' is no name for a member; give a person of up to {PERSON_BYTES} bytes, as 'ada', or a device of up to {most}, as \
-     'ada/phone', without spaces, '@' or ':'",
+    "'{0}' is no valid name; give one word without spaces, '@' or ':', of up to {PERSON_BYTES} bytes, or PERSON/DEVICE or \
+     GROUP/LEAF of up to {most}",
     most = limits::NICK_BYTES
 )]
 pub(crate) struct RosterNameError(String);

@@ -153,6 +153,9 @@ pub(crate) enum Refusal {
     PlainOnly,
     #[error("the private room cannot be changed: {0}")]
     Private(String),
+    /// A leaf cannot get this name. The text says why.
+    #[error("{0}")]
+    LeafName(String),
     /// The command has taken effect, but could not be written to disk. Clients rely on that: they do not
     /// send such a message again.
     #[error("not stored, so this does not outlast the node: {0}")]

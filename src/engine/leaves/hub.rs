@@ -350,7 +350,7 @@ impl Hub {
         };
         let own_name = name.whole().as_str().rsplit('/').next().unwrap_or_default();
         let Some(own_name) = own_name.parse::<Nick>().ok().filter(|name| leaf::is_name(name.as_str())) else {
-            return Err(Refusal::Private(format!(
+            return Err(Refusal::LeafName(format!(
                 "'{own_name}' is no name for a leaf; give {}",
                 leaf::NAME_RULE
             )));
@@ -386,6 +386,10 @@ impl Hub {
         rooms: &mut Rooms,
     ) -> Result<(), Refusal> {
         let obstacle = match self.look_alike_label(name.as_str(), fleet) {
+            // A label begins with the name, which has no spaces.
+            Some(twin) if twin.split(' ').next() == Some(name.as_str()) => {
+                format!("is taken by the leaf {twin}")
+            }
             Some(twin) => format!("looks like the leaf {twin}"),
             None if leaf::looks_reserved(name.as_str()) => {
                 "looks like the reserved subject prefix 'all' or 'to'".into()
@@ -395,13 +399,13 @@ impl Hub {
                 NameUse::Member => "looks like the name of a member".into(),
                 NameUse::Prefix => "is a subject prefix under which members publish".into(),
                 NameUse::Unknown => {
-                    return Err(Refusal::Private(format!(
+                    return Err(Refusal::LeafName(format!(
                         "the hub is still searching its history for subjects under '{name}'; try again in a moment"
                     )));
                 }
             },
         };
-        Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
+        Err(Refusal::LeafName(format!("'{name}' {obstacle}; choose another name")))
     }
 
     /// Enrols a device that waits for approval, and removes the leaf that has exactly its name. If that leaf is

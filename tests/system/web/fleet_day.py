@@ -67,8 +67,13 @@ def refuse(page: Devices, plant: Plant) -> None:
 
 def rename(page: Devices, plant: Plant, garden: Local) -> None:
     page.choose(garden, "Rename")
-    page.tab.keys("ce11ar" + ENTER)
-    page.tab.shows("#device-question .error", "looks like the leaf")
+    for name, why in [("my room", "is no valid name; give one word"), ("cellar", "is taken by the leaf"),
+                      ("ce11ar", "looks like the leaf")]:
+        page.tab.run("document.querySelector('#device-name').select()")
+        page.tab.type("#device-name", name + ENTER)
+        page.tab.shows("#device-question .error", why)
+        error = page.tab.text("#device-question .error")
+        check(f"the error for '{name}' is about that name alone", error.startswith(f"'{name}' {why}"), error)
     check("a name that the hub refuses is an error beside the field")
     page.pictures("rename", examined=[])
     page.tab.run("document.querySelector('#device-name').select()")

@@ -51,7 +51,7 @@ pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand:
     .chat("members", "list who may read a private room");
 
 pub(super) const RENAME: Row =
-    command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, f.parsed("name")?)))
+    command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, new_name(f)?)))
         .takes(&[
             PRIVATE_ROOM,
             YES,
@@ -66,6 +66,11 @@ pub(super) const RENAME: Row =
             "Name a member of a private room, or a leaf. This node has to be an owner, or the leaf's hub.",
         )
         .chat("rename", "name a member of a private room, or a leaf");
+
+/// Parses the new name of a member or a leaf. The error already quotes the name, so it needs no prefix.
+fn new_name(fields: &Fields) -> Result<RosterName, BadLine> {
+    fields.text("name")?.parse::<RosterName>().map_err(|why| BadLine::new("bad_value", why.to_string()))
+}
 
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| {
     let request = if f.optional("code")?.is_some() {
