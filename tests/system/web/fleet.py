@@ -183,8 +183,27 @@ def thousand(page: Devices, hub: Local) -> None:
     check("sorting takes all pages", page.rows()[0]["backlog"] == "999", page.rows()[0])
     check("the filter takes all pages", page.filter("s987") == ["s987"], page.names())
     check("a group stays text", MARKUP in page.row("s987")["about"], page.rows())
+    long_numbers(page, hub, now)
     check("the filter finds a fault", page.filter("not stored") == ["s555"], page.names())
     plots(page, hub, now)
+
+
+def long_numbers(page: Devices, hub: Local, now: float) -> None:
+    page.filter("s556")
+    page.press("#device-rows th button")
+    for subject, start in [("disk", 41_345_696), ("traffic", 1_234_567_890_123)]:
+        page.receive(readings_of(hub, "s556", subject, [now - MINUTE, now], lambda at, start=start: str(start + at)))
+    page.tab.shows("#device-values", "2 readings from 41345696")
+    scale = page.all("figure:first-child .numbers span")
+    check("a scale of millions has no exponents", scale == ["40.5M", "41M", "41.5M", "42M"], scale)
+    page.tab.click("#device-leave")
+    page.shows_values("s556", {"disk": "41345697", "traffic": "1234567890124"})
+    for name in ["phone-light", "desktop-light"]:
+        page.tab.look(*LOOKS[name])
+        lines = page.tab.run("return [...document.querySelectorAll('.reading b bdi')]"
+                             ".map(e => e.getClientRects().length)")
+        check(f"{name}: a long number stays on one line", lines == [1, 1], lines)
+    page.pictures("long-numbers", examined=[])
 
 
 def plots(page: Devices, hub: Local, now: float) -> None:

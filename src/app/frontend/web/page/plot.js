@@ -14,6 +14,8 @@ const ZERO = 1e-100;
 const STEPS = 4;
 /** Characters that fit beside a plot. */
 const LABEL = 7;
+/** @type {("standard" | "compact")[]} A label has the first notation that fits, as 41,500 or 41.5M. */
+const NOTATIONS = ["standard", "compact"];
 /** A pause of this many usual intervals interrupts the line, which would otherwise show readings that nobody took. */
 const PAUSE = 5;
 const DAY = 86_400_000;
@@ -100,8 +102,8 @@ export function plot(points, period, stepMs, usualMs) {
   let grid = "";
   for (const [i, number] of scale.entries()) {
     const share = i / (scale.length - 1);
-    const text = number.toLocaleString("en", { maximumSignificantDigits: 6 });
-    numbers.append(label(text.length > LABEL ? number.toExponential() : text, "bottom", share));
+    const texts = NOTATIONS.map((notation) => number.toLocaleString("en", { notation, maximumSignificantDigits: 6 }));
+    numbers.append(label(texts.find(({ length }) => length <= LABEL) ?? number.toExponential(), "bottom", share));
     grid += `M0 ${HEIGHT * share}H${WIDTH}`;
   }
   // The labels are round in the browser's time zone.
