@@ -46,7 +46,17 @@ def admit(page: Devices, plant: Plant, closed: str) -> Local:
     page.tab.click("#device-question [data-key=Cancel]")
     check("Cancel admits nobody", state_at_hub(plant, garden) == "waiting")
     page.press(f"[data-key='Admit{garden.id}']")
-    page.agree("garden is admitted")
+    # While it is stopped, the device keeps its connection, but cannot ask for its link.
+    garden.process.send_signal(signal.SIGSTOP)
+    try:
+        page.agree("garden is admitted")
+        row = page.row("garden")
+        check("an admitted device is not offline", row["status"] == "connecting admitted", row)
+        page.forge(nodeMs=time.time() * 1000 + 2 * MINUTE)
+        page.reaches("it is offline if its link does not come", lambda: page.row("garden")["state"] == "offline")
+        page.forge()
+    finally:
+        garden.process.send_signal(signal.SIGCONT)
     page.reaches("the admitted device comes online", lambda: page.row("garden")["state"] == "online")
     return garden
 

@@ -15,12 +15,13 @@ import { app, ask, emit, on, rooms } from "./state.js";
  * @property {Author[]} authors The authors that its messages have.
  * @property {string} name
  * @property {string} about Its role, group, rooms and tags.
- * @property {"waiting" | "silent" | "offline" | "online"} state A *silent* device is connected, but has a late value.
+ * @property {"waiting" | "silent" | "offline" | "connecting" | "online"} state A *silent* device is connected, but has a late value.
+ *   A *connecting* leaf is admitted and has a connection, but has yet to ask for its link again.
  * @property {Value[]} late Its values whose usual readings have stopped.
  */
 
 /** The states, with the most urgent one first. */
-export const STATES = ["waiting", "silent", "offline", "online"];
+export const STATES = ["waiting", "silent", "offline", "connecting", "online"];
 
 /** Least ms between two requests for the devices, since the answer of a large hub has a megabyte. */
 const REFRESH = 2000;
@@ -28,6 +29,8 @@ const REFRESH = 2000;
 const PATIENCE = 10_000;
 /** Ms by which the node's clock may seem to differ only because it reports whole seconds, and its answer takes time. */
 const SAME_CLOCK = 3000;
+/** Ms after its approval in which a leaf should have its link. A refused leaf asks again every 30 s. */
+const CONNECTING = 60_000;
 
 export const fleet = {
   /** @type {Map<string, Device>} By peer ID. */
@@ -77,6 +80,7 @@ export function statusOf({ entry, state, late }) {
   const { lastSeenMs, overdue, board, busy, held, drained, caller } = entry;
   const details = [
     state === "waiting" && "for approval",
+    state === "connecting" && "admitted",
     state === "silent" && `no ${late[0].name} for ${duration(now() - late[0].timeMs)}`,
     state === "offline" && (lastSeenMs ? "last seen " + age(lastSeenMs) : "never seen"),
     overdue && "overdue",
@@ -120,9 +124,11 @@ function deviceOf(entries) {
 /** Updates the state of each device, which changes with the time and with each reading. */
 export function judge() {
   for (const device of fleet.doubt ? [] : fleet.devices.values()) {
-    const { waiting, online } = device.entry;
+    const { waiting, online, path, lastSeenMs } = device.entry;
+    // The hub counts an approval as a contact.
+    const absence = isLeaf(device.entry) && path && now() - lastSeenMs < CONNECTING ? "connecting" : "offline";
     device.late = device.authors.flatMap((author) => lateValues(author, now()));
-    device.state = waiting ? "waiting" : !online ? "offline" : device.late.length ? "silent" : "online";
+    device.state = waiting ? "waiting" : !online ? absence : device.late.length ? "silent" : "online";
   }
 }
 
