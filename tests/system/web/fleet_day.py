@@ -38,7 +38,7 @@ def start_waiting(page: Devices, plant: Plant, name: str, invitation: str | None
 
 def admit(page: Devices, plant: Plant, closed: str) -> Local:
     garden = start_waiting(page, plant, "garden", closed)
-    page.tab.shows("#to-devices", "1 with trouble")
+    page.tab.shows("#to-devices", "1 waiting or long offline")
     check("the filter finds a waiting device", page.filter("waiting") == ["garden"], page.names())
     page.filter("")
     page.press(f"[data-key='Admit{garden.id}']")

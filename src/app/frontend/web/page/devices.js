@@ -21,6 +21,8 @@ const TICK = 2000;
 const OVERDUE = 6000;
 /** Searches for silent leaves after each listing of the devices. A search may read the whole history, so the node gets pauses. */
 const SEARCHES = 50;
+/** What the badge counts. The other troubles are known only while Devices is in sight. */
+const BADGE = "waiting or long offline";
 
 /** @type {Device[]} The devices on the screen. */
 let shown = [];
@@ -111,7 +113,7 @@ on("readings", batched(draw, REDRAW));
 on("looked", () => {
   const { waitingLeaves, overdueLeaves } = app.me;
   const count = (waitingLeaves?.count || 0) + (overdueLeaves?.count || 0);
-  fill("devices-count", [count && el("span", String(count), el("span.vh", " with trouble"))]);
+  fill("devices-count", [count && el("span", { title: BADGE }, String(count), el("span.vh", " " + BADGE))]);
 });
 setInterval(() => {
   refreshIfDue(OVERDUE);
