@@ -135,6 +135,8 @@ def details(page: Devices, plant: Plant, cellar: Local, last_ms: float) -> None:
     check("the range of time can be chosen", not page.all(".chart"))
     page.tab.call("POST", "/refresh")
     page.tab.shows("#device-facts", cellar.id)
+    page.press("#device-ranges [data-key='10 min'][aria-pressed=true]")
+    check("a reload keeps the range of time")
     page.tab.call("POST", "/back")
     until("the table", lambda: page.tab.run("return document.querySelector('#device-list').checkVisibility()"))
     check("a reload keeps the opened device, and Back returns to the table")

@@ -1,7 +1,7 @@
 // The view of one device: its facts, faults and permissions, and a plot of each of its values. Only the node's page has this part.
 import { approvalOf } from "./device-actions.js";
 import { statusLines } from "./device-table.js";
-import { button, el, fill, reveal, sentence, write } from "./dom.js";
+import { button, el, fill, reveal, sentence, storedInTab, write } from "./dom.js";
 import { age, counted, duration, fleet, isLeaf, kindOf, now } from "./fleet.js";
 import { boundsOf, plot } from "./plot.js";
 import { usualInterval, valuesOf } from "./readings.js";
@@ -24,8 +24,8 @@ const RANGES = [
 ];
 
 /**
- * The device in sight. `key` changes with its authors, `range` is the user's choice, and `there` lists what this node may use there.
- * @type {{key?: string, series?: Series, range?: typeof RANGES[0], there?: Fields[]}}
+ * The device in sight. `key` changes with its authors, `range` is the name of the user's choice, and `there` lists what this node may use there.
+ * @type {{key?: string, series?: Series, range?: string, there?: Fields[]}}
  */
 let opened = {};
 
@@ -95,10 +95,12 @@ function drawReadings({ authors, late }, series) {
   const plotted = values.filter(({ value }) => value.numbers.some(Number.isFinite));
   // Until the user chooses, the range is the shortest one with the readings that the table has.
   const oldestMs = Math.min(...plotted.map(({ value }) => value.times[0]));
-  const range = opened.range || RANGES.find(([, lengthMs]) => now() - lengthMs <= oldestMs) || RANGES[RANGES.length - 1];
+  const range = RANGES.find(([name]) => name === opened.range)
+    || RANGES.find(([, lengthMs]) => now() - lengthMs <= oldestMs) || RANGES[RANGES.length - 1];
   if (plotted.length) series.reach(now() - range[1]);
   fill("device-ranges", RANGES.map((other) => button(other[0], () => {
-    opened.range = other;
+    opened.range = other[0];
+    storedInTab("range", opened.range);
     emit("fleet");
   }, other[0], { ariaPressed: other === range })));
   reveal({ "device-ranges": plotted.length });
@@ -113,7 +115,7 @@ export function drawDevice(device) {
   const key = entry.peerId + JSON.stringify(authors);
   if (key !== opened.key) {
     closeDevice();
-    opened = { key };
+    opened = { key, range: storedInTab("range") };
     askForPermissions(device);
   }
   fill("device-approval", [entry.waiting && approvalOf(device)]);
