@@ -108,6 +108,19 @@ fn ask_starts_no_node_in_place_of_the_one_that_is_named_and_says_so_in_json() {
 }
 
 #[test]
+fn ask_all_says_that_a_slow_request_may_have_been_handled() {
+    let mut dev = Machine::developer(&["--fleet", "room lab"]);
+    let pi = dev.member("pi", &[]);
+    let _server = serve(&pi, "room lab", "sleep 99");
+    // The fleet lacks a new member at first, and on a busy machine the timeout can pass before the request is sent.
+    until("a request times out at its worker", || {
+        let answer = dev.run(&["ask", "--all", "--json", "--timeout", "1", "work"]).stdout;
+        assert!(!answer.contains(r#""tunnel""#) || answer.contains("was not handled"), "{answer}");
+        answer.contains(r#""error":"timeout""#).then_some(())
+    });
+}
+
+#[test]
 fn a_name_that_was_just_used_is_not_reused_after_a_change() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);
@@ -155,7 +168,7 @@ fn a_request_goes_only_to_a_process_that_admits_its_caller() {
 
 #[test]
 fn workers_restart_in_turn_and_each_request_is_handled_once() {
-    const CALLERS: usize = 4;
+    const THREADS: usize = 4;
 
     let mut dev = Machine::developer(&[]);
     let members = [dev.member("one", &[]), dev.member("two", &[])];
@@ -178,7 +191,7 @@ fn workers_restart_in_turn_and_each_request_is_handled_once() {
         sent
     };
     let mut sent: Vec<String> = thread::scope(|scope| {
-        let callers = Vec::from_iter((0..CALLERS).map(|caller| scope.spawn(move || call(caller))));
+        let callers = Vec::from_iter((0..THREADS).map(|caller| scope.spawn(move || call(caller))));
         for (server, member) in servers.iter_mut().zip(members.iter().cycle()) {
             let before = handled().lines().count();
             until("more requests", || (handled().lines().count() > before + 10).then_some(()));

@@ -36,7 +36,7 @@ use crate::{
         standard_streams::{print_error, waiting, write},
     },
     engine::{
-        requests::{REQUEST_BYTES, check_length},
+        requests::{LONGEST_WAIT, REQUEST_BYTES, check_length},
         settings::Service,
     },
 };
@@ -149,10 +149,10 @@ fn ask_all(
             "the fleet has no other device; check --fleet and 'warren members'".into(),
         ));
     }
-    let ask = move |peer: String| {
-        exchange(connect(control), head.text("peer", &peer), &request, time + limits::FLEET_GRACE).response
-    };
-    ask_each(others, time, ask, &|node, name, response| {
+    let ask =
+        move |peer: String| exchange(connect(control), head.text("peer", &peer), &request, time).response;
+    // Each exchange keeps its own time limit, since only it can tell whether its request may have been handled.
+    ask_each(others, LONGEST_WAIT, ask, &|node, name, response| {
         if is_json {
             return json::fleet_answer(node.text("peerId"), &in_json(response));
         }
