@@ -11,7 +11,7 @@
 //!            error TEXT
 //!            +...        either of these, and the stream is kept
 //!            busy        to `?N`: not handled, and the stream is kept
-//!            gone        to `0N` or `?N`: not handled, because no process serves the name at present
+//!            gone        not handled, because no process serves the name at present; see `RequestHead::accepts_gone`
 //! ```
 //!
 //! A worker that keeps no streams reads `0N` as a plain length, so one caller serves all workers.
@@ -106,6 +106,12 @@ impl RequestHead {
             _ => (Mode::Once, line),
         };
         Ok(RequestHead { length: parse_length(digits)?, mode })
+    }
+
+    /// Whether the caller can be told [`GONE`]. A caller that keeps no streams does not know that word. But a request
+    /// that is too large for a mark may come from any caller, and the others must learn that they can wait.
+    pub(crate) fn accepts_gone(self) -> bool {
+        self.mode != Mode::Once || self.length >= UNMARKED_BYTES
     }
 
     fn encode(self) -> String {

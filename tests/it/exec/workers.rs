@@ -121,6 +121,25 @@ fn ask_all_says_that_a_slow_request_may_have_been_handled() {
 }
 
 #[test]
+fn a_queued_request_that_is_too_large_for_a_mark_learns_that_it_can_wait() {
+    let mut dev = Machine::developer(&[]);
+    let pi = dev.member("pi", &[]);
+    // This process has no idle worker.
+    let process = Upgraded::new(&pi.control(), r#""answer","service":"work","from":["room lab"]"#);
+    let open = format!(r#""open","service":"work"{}"#, peer_field(&pi));
+    let cases = [("999999\n", "error the service has stopped\n"), ("1000000\n", "gone\n")];
+    let queued = cases.map(|(head, expected)| {
+        let mut caller = Upgraded::new(&dev.control(), &open);
+        caller.write(head);
+        (caller, expected)
+    });
+    drop(process);
+    for (mut caller, expected) in queued {
+        assert_eq!(caller.line(), expected);
+    }
+}
+
+#[test]
 fn a_name_that_was_just_used_is_not_reused_after_a_change() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &[]);

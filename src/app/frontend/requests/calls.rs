@@ -168,7 +168,7 @@ impl Caller<'_> {
             self.framed.read_payload(head.length).await?;
             return self.framed.write(format!("{BUSY}\n").as_bytes()).await;
         }
-        let line = if head.mode == Mode::Once { "error the service has stopped" } else { GONE };
+        let line = if head.accepts_gone() { GONE } else { "error the service has stopped" };
         self.framed.write(format!("{line}\n").as_bytes()).await.and(None)
     }
 }
