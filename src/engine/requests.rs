@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-pub(crate) use self::stream::{KeptStreams, RequestStream};
+pub(crate) use self::stream::{KeptStreams, Order, RequestStream};
 use crate::{
     base::{backoff::Backoff, delay::Delay},
     engine::{
@@ -171,7 +171,7 @@ impl Request<'_> {
         let mut pause = PAUSES.first;
         let mut was_denied = false;
         loop {
-            let kept = kept_streams.take(service, &mut |stream| stream.peer == peer);
+            let kept = kept_streams.take(service, Order::LatestFirst, &mut |stream| stream.peer == peer);
             let was_kept = kept.is_some();
             let mut stream = match kept {
                 Some(stream) => stream,

@@ -60,6 +60,15 @@ pub(crate) struct RequestStream {
 #[derive(Default)]
 pub(crate) struct KeptStreams(Mutex<Vec<RequestStream>>);
 
+/// The order in which [`KeptStreams::take`] tries the streams, by their last use.
+#[derive(Clone, Copy)]
+pub(crate) enum Order {
+    /// Gives each stream, and so each device, its turn.
+    OldestFirst,
+    /// Lets the streams that a burst has left expire. Their tunnel polls each of them for every request.
+    LatestFirst,
+}
+
 impl RequestStream {
     /// Wraps the socket of an open channel.
     pub(crate) fn new(peer: PeerId, service: Service, framed: Framed, failure: Arc<Failure>) -> Self {
@@ -217,16 +226,21 @@ pub(super) fn not_handled(reason: Reason) -> RequestError {
 }
 
 impl KeptStreams {
-    /// Takes the least recently used stream to a service that `fits`, and is still open.
+    /// Takes a stream to a service that `fits`, and is still open.
     pub(crate) fn take(
         &self,
         service: &Service,
+        order: Order,
         fits: &mut dyn FnMut(&mut RequestStream) -> bool,
     ) -> Option<RequestStream> {
         let mut streams = self.0.lock();
         loop {
-            let at = streams.iter_mut().position(|stream| stream.service == *service && fits(stream))?;
-            let stream = streams.remove(at);
+            let is_wanted = |stream: &mut RequestStream| stream.service == *service && fits(stream);
+            let at = match order {
+                Order::OldestFirst => streams.iter_mut().position(is_wanted),
+                Order::LatestFirst => streams.iter_mut().rposition(is_wanted),
+            };
+            let stream = streams.remove(at?);
             if stream.framed.is_quiet() {
                 return Some(stream);
             }

@@ -24,7 +24,7 @@ use crate::{
             Handle, Refusal,
             boards::{Announced, BoardEvent, Candidate, Presence},
         },
-        requests::{KeptStreams, Mode, PAUSES, Request, RequestError, RequestStream},
+        requests::{KeptStreams, Mode, Order, PAUSES, Request, RequestError, RequestStream},
         settings::Service,
     },
 };
@@ -130,7 +130,7 @@ async fn next_in_turn(
         survey(&mut devices, &wish.service, kept_streams, handle).await;
     }
     let device_of = |stream: &RequestStream| devices.iter().find(|device| device.peer == stream.peer);
-    let stream = kept_streams.take(&wish.service, &mut |stream| {
+    let stream = kept_streams.take(&wish.service, Order::OldestFirst, &mut |stream| {
         device_of(stream).is_some() && confirmed_tags(stream).is_some_and(has_tags)
     });
     Ok(stream.and_then(|stream| device_of(&stream).map(|device| (stream, device.name.clone()))))
