@@ -49,9 +49,13 @@ const UNMARKED_BYTES: usize = 1_000_000;
 /// The pauses of a caller that waits for a worker to appear. Most workers return within a second.
 pub(crate) const PAUSES: Backoff = Backoff { first: Duration::from_millis(20), most: Duration::from_secs(1) };
 
-/// A device that has just restarted refuses a name until its worker has reconnected, which takes up to this long. So
-/// a refusal counts only if it is repeated after this time.
+/// A node that has just restarted denies a name until its worker has reconnected, which takes up to this long. So
+/// a denial counts only if it is repeated after this time.
 const WORKER_RETURN: Duration = Duration::from_millis(750);
+
+/// How long callers wait for the process of a service to start, after its predecessor has ended or its device has
+/// returned. Then they are denied, since the service may have been withdrawn.
+pub(crate) const WORKER_START: Duration = Duration::from_secs(15);
 
 pub(crate) const BUSY: &str = "busy";
 pub(crate) const GONE: &str = "gone";
@@ -169,7 +173,8 @@ impl Request<'_> {
         handle: &Handle,
     ) -> Result<Vec<u8>, RequestError> {
         let mut pause = PAUSES.first;
-        let mut was_denied = false;
+        let mut silent_since = Instant::now();
+        let mut denials_end = None;
         loop {
             let kept = kept_streams.take(service, Order::LatestFirst, &mut |stream| stream.peer == peer);
             let was_kept = kept.is_some();
@@ -185,19 +190,21 @@ impl Request<'_> {
                 }
                 return Err(stream::not_handled(Reason::TimedOut));
             }
-            match stream.exchange(self, Mode::Keep, kept_streams, handle).await {
-                Err(RequestError::NotHandled { .. }) if was_kept && !self.time_left().is_zero() => {}
-                Err(RequestError::NotHandled {
-                    reason: Reason::Refused | Reason::Busy | Reason::Lost,
-                    ..
-                }) if self.pause(&mut pause).await => {}
-                Err(RequestError::NotHandled { reason: Reason::Denied, .. })
-                    if !was_denied && self.time_left() > 2 * WORKER_RETURN =>
-                {
-                    was_denied = true;
+            let result = stream.exchange(self, Mode::Keep, kept_streams, handle).await;
+            let Err(RequestError::NotHandled { reason, .. }) = result else { return result };
+            let now = Instant::now();
+            match reason {
+                _ if was_kept && !self.time_left().is_zero() => {}
+                Reason::Refused | Reason::Busy if self.pause(&mut pause).await => silent_since = now,
+                Reason::Lost | Reason::TimedOut if self.pause(&mut pause).await => {}
+                Reason::Denied if self.time_left() > 2 * WORKER_RETURN => {
+                    // A device that was silent for long may have rebooted, and start its worker after its node.
+                    if now > *denials_end.get_or_insert(now + (now - silent_since).min(WORKER_START)) {
+                        return result;
+                    }
                     Delay::new(WORKER_RETURN).await;
                 }
-                result => return result,
+                _ => return result,
             }
         }
     }

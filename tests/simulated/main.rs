@@ -23,6 +23,7 @@ mod queued_messages;
 mod readers;
 mod receipts;
 mod redials;
+mod requests;
 mod restarts;
 mod retained_space;
 mod retained_versions;

@@ -218,7 +218,10 @@ pub(super) fn not_handled(reason: Reason) -> RequestError {
     let why = match reason {
         Reason::Busy => "all its workers are busy",
         Reason::Refused => "no process serves it at present",
-        Reason::TimedOut => "no answer: the device is offline, or out of reach",
+        Reason::TimedOut => {
+            "no answer: the device is offline, or out of reach; reaching it takes a common room or relay, or for \
+            contacts --mainline at both ends"
+        }
         Reason::Denied | Reason::Expired => "not allowed",
         _ => "the connection was lost",
     };

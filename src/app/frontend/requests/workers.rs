@@ -26,16 +26,12 @@ use crate::{
     engine::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
         boards::failures::Failures,
-        requests::framed::Framed,
+        requests::{WORKER_START, framed::Framed},
         settings::{Grantee, Service, naming::Naming},
         tunnels::limits::TUNNEL_CHANNELS,
     },
     net::transport::readiness::PolledSocket,
 };
-
-/// How long the callers of a process that has ended are told to wait for its successor. It covers a restart. Then they are
-/// denied, since the service may have been withdrawn.
-const SUCCESSOR_TIME: Duration = Duration::from_secs(15);
 
 /// Maximum number of idle workers of one process that count. It is far more than a machine has cores.
 const IDLE_WORKERS: usize = 1024;
@@ -229,8 +225,7 @@ impl Drop for Registration<'_> {
         workers.state.lock().processes.retain(|other| !Arc::ptr_eq(other, self.0));
         let mut state = state.lock();
         state.idle = Vec::new();
-        state.awaited_until =
-            Some(Instant::now() + if *uses_lanes { SUCCESSOR_TIME } else { Duration::ZERO });
+        state.awaited_until = Some(Instant::now() + if *uses_lanes { WORKER_START } else { Duration::ZERO });
         drop(state);
         workers.wake(service);
     }

@@ -1,0 +1,52 @@
+//! Requests that wait for minutes, and the streams that are kept between requests.
+
+use warren_sim::{CommandId, World};
+
+use crate::{
+    room::{DISK, Member, private_room, seconds},
+    simulate,
+};
+
+fn serve(world: &mut World, member: &Member) {
+    let server =
+        world.spawn_command(member.machine, &["serve", "work", "--from", "room den", "--", "/bin/true"]);
+    world.wait_until("the name is served", |world| !world.output(server).stdout.is_empty());
+}
+
+fn start_asking(world: &mut World, caller: &Member, peer: &str, timeout: &str) -> CommandId {
+    let request = world.spawn_command(caller.machine, &["ask", "--json", "--timeout", timeout, peer, "work"]);
+    world.close_input(request);
+    request
+}
+
+#[test]
+fn an_unsent_request_waits_for_its_whole_timeout_and_outlasts_a_reboot() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK; 2]);
+        let peer = world.peer_id(bob.machine).to_owned();
+        world.stop(bob.machine);
+        let began = world.now();
+        let [short, long] = ["50", "600"].map(|timeout| start_asking(world, &ada, &peer, timeout));
+        let failed = world.wait_for_command(short);
+        assert!(failed.stdout.concat().contains(r#""error":"tunnel""#), "{failed:?}");
+        assert_eq!((world.now() - began).as_secs(), 50);
+        // A tunnel without a link ends after five minutes.
+        world.run_for(seconds(300));
+        bob.start(world);
+        world.wait_until("bob denies the name", |world| world.has_logged(bob.machine, "was refused"));
+        world.run_for(seconds(5));
+        serve(world, &bob);
+        let answered = world.wait_for_command(long);
+        assert_eq!(answered.code(), Some(0), "{answered:?}");
+    });
+}
+
+#[test]
+fn a_device_that_answers_at_once_is_believed_when_it_denies_a_name() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK; 2]);
+        let peer = world.peer_id(bob.machine).to_owned();
+        let request = start_asking(world, &ada, &peer, "600");
+        assert!(world.run_until(seconds(2), |world| world.output(request).code() == Some(1)));
+    });
+}
