@@ -50,3 +50,26 @@ fn a_device_that_answers_at_once_is_believed_when_it_denies_a_name() {
         assert!(world.run_until(seconds(2), |world| world.output(request).code() == Some(1)));
     });
 }
+
+#[test]
+fn a_kept_stream_causes_no_traffic() {
+    /// TCP probes any silent connection every 9 s, which takes this much in both directions together.
+    const KEEP_ALIVE_BYTES: usize = 210;
+
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK; 2]);
+        let peer = world.peer_id(bob.machine).to_owned();
+        let traffic_during = |world: &mut World, time| {
+            let before = world.traffic(ada.machine, bob.machine);
+            world.run_for(time);
+            world.traffic(ada.machine, bob.machine) - before
+        };
+        serve(world, &bob);
+        world.run_for(seconds(120));
+        assert_eq!(world.command(ada.machine, &["ask", &peer, "work"]).code(), Some(0));
+        world.run_for(seconds(1));
+        let idle_bytes = traffic_during(world, seconds(28));
+        assert!(idle_bytes <= 3 * KEEP_ALIVE_BYTES, "{idle_bytes}");
+        assert!(traffic_during(world, seconds(2)) > 0, "the stream is kept for 30 s, and then closed");
+    });
+}

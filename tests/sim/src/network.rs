@@ -163,6 +163,10 @@ impl Network {
         &mut self.wire(from, to).link
     }
 
+    pub(crate) fn sent_bytes(&mut self, from: HostId, to: HostId) -> usize {
+        self.wire(from, to).sent_bytes
+    }
+
     /// A machine that is not awake neither sends nor receives packets.
     pub(crate) fn set_awake(&mut self, host: HostId, is_awake: bool) {
         self.hosts[host.0] = Host { is_awake, has_activity: true };

@@ -171,6 +171,12 @@ impl World {
         self.kernel.network.link(self.kernel.machines[from.0].host, self.kernel.machines[to.0].host)
     }
 
+    /// Returns how many bytes two machines have sent to each other so far.
+    pub fn traffic(&mut self, one: MachineId, other: MachineId) -> usize {
+        let [one, other] = [one, other].map(|machine| self.kernel.machines[machine.0].host);
+        self.kernel.network.sent_bytes(one, other) + self.kernel.network.sent_bytes(other, one)
+    }
+
     /// Changes both directions of the link between two machines.
     pub fn change_link(&mut self, one: MachineId, other: MachineId, change: impl Fn(&mut Link)) {
         change(self.link(one, other));

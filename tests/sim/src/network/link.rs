@@ -47,6 +47,7 @@ impl Default for Link {
 /// A link with the packets that it is sending.
 pub(super) struct Wire {
     pub(super) link: Link,
+    pub(super) sent_bytes: usize,
     is_loopback: bool,
     /// When the last packet has been put on the wire.
     busy_until: Duration,
@@ -67,6 +68,7 @@ impl Wire {
         }
         Wire {
             link,
+            sent_bytes: 0,
             is_loopback,
             busy_until: Duration::ZERO,
             last_arrival: Duration::ZERO,
@@ -77,6 +79,7 @@ impl Wire {
 
     /// Sends a packet after all earlier ones, and returns when it arrives.
     pub(super) fn send(&mut self, bytes: usize, now: Duration) -> Duration {
+        self.sent_bytes += bytes;
         let sending_time = Duration::from_secs_f64(bytes as f64 / self.link.bytes_per_second as f64);
         self.busy_until = self.busy_until.max(now) + sending_time;
         let delay = if self.is_loopback { self.link.delay } else { self.link.delay.max(LEAST_DELAY) };
