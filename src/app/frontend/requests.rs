@@ -11,18 +11,20 @@ mod calls;
 mod workers;
 
 use std::{
+    net::Shutdown,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
 use smol::future::or;
+use socket2::Socket;
 use tinyjson::JsonValue;
 
 use self::{any::Rotation, workers::Workers};
 use super::json::{self, Object, Reading};
 use crate::{
-    base::{delay::Delay, features, memory, model::PeerName},
+    base::{delay::Delay, features, memory, model::PeerName, mutex::Mutex},
     engine::{
         api::{Handle, Refusal},
         requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
@@ -43,6 +45,8 @@ pub(super) struct Requests {
     pub(super) workers: Arc<Workers>,
     kept_streams: KeptStreams,
     rotation: Rotation,
+    /// The clients that have had an answer and have sent nothing since. The first has been idle longest.
+    idle_clients: Mutex<Vec<Arc<Socket>>>,
 }
 
 impl Requests {
@@ -51,12 +55,40 @@ impl Requests {
         let (workers, calls) = Workers::new();
         let serving =
             features::run_if(|| features::REQUESTS.is_built, calls::serve_all(workers.clone(), calls));
-        let requests =
-            Requests { workers, kept_streams: KeptStreams::default(), rotation: Rotation::default() };
+        let requests = Requests {
+            workers,
+            kept_streams: KeptStreams::default(),
+            rotation: Rotation::default(),
+            idle_clients: Mutex::default(),
+        };
         (Arc::new(requests), async {
             serving.await;
             std::future::pending().await
         })
+    }
+
+    /// Disconnects the client that has been idle longest, to make room for another. Returns whether there was one.
+    pub(super) fn dismiss_idle_client(&self) -> bool {
+        let mut idle_clients = self.idle_clients.lock();
+        if idle_clients.is_empty() {
+            return false;
+        }
+        let client = idle_clients.remove(0);
+        // The client may be writing a request just now, and then reads this as the answer. It may also be gone.
+        let error = json::error(None, None, "too_many_clients", "this connection was idle; connect again");
+        let _ = client.send((error + "\n").as_bytes());
+        let _ = client.shutdown(Shutdown::Both);
+        true
+    }
+
+    /// Waits for the next line of a client that has had an answer. Returns `None` if it leaves or is dismissed.
+    async fn next_line(&self, client: &mut Framed, socket: &Arc<Socket>) -> Option<String> {
+        self.idle_clients.lock().push(socket.clone());
+        let line = client.read_line().await;
+        let mut idle_clients = self.idle_clients.lock();
+        let at = idle_clients.iter().rposition(|other| Arc::ptr_eq(other, socket))?;
+        idle_clients.remove(at);
+        line
     }
 }
 
@@ -91,12 +123,13 @@ impl From<Refusal> for Failed {
 }
 
 /// Serves the upgrade `request` until the client disconnects.
-pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, handle: &Handle) -> Option<()> {
-    let progress = socket.get_ref().clone();
-    let mut client = Framed::new(socket);
+pub(super) async fn send_requests(polled: PolledSocket, requests: &Requests, handle: &Handle) -> Option<()> {
+    let socket = polled.get_ref().clone();
+    let mut client = Framed::new(polled);
     let mut resolved = None;
+    let mut head_line = client.read_line().await?;
     loop {
-        let head = json::read(&client.read_line().await?).unwrap_or(JsonValue::Null);
+        let head = json::read(&head_line).unwrap_or(JsonValue::Null);
         let limit = head.number("timeoutMs").map_or(LONGEST_WAIT, |ms| Duration::from_millis(ms as u64));
         let deadline = Instant::now() + limit.min(LONGEST_WAIT);
         let length = head.number("length").ok_or("a request needs a JSON line with 'length'".into());
@@ -106,7 +139,7 @@ pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, han
                     Delay::new(memory::limits::RETRY).await;
                 }
                 let request = Request { payload: &client.read_payload(length).await?, deadline };
-                let on_chosen = |device: &Device| report_device(&head, device, &progress);
+                let on_chosen = |device: &Device| report_device(&head, device, &socket);
                 let sending =
                     async { Some(send(&head, &request, &on_chosen, &mut resolved, requests, handle).await) };
                 or(sending, client.closed()).await?
@@ -124,6 +157,9 @@ pub(super) async fn send_requests(socket: PolledSocket, requests: &Requests, han
         if let Err(Failed::Invalid(_)) = result {
             return None;
         }
+        // An idle client holds no response.
+        drop(result);
+        head_line = requests.next_line(&mut client, &socket).await?;
     }
 }
 
@@ -172,7 +208,7 @@ fn is_memory_exhausted() -> bool {
 }
 
 /// Tells a client that wants to know which device gets its request.
-fn report_device(head: &JsonValue, device: &Device, client: &Arc<socket2::Socket>) {
+fn report_device(head: &JsonValue, device: &Device, client: &Socket) {
     if matches!(json::value::field(head, "progress"), Some(JsonValue::Boolean(true))) {
         // The client waits for its response, so its socket has space for a line.
         let _ = client.send((device.describe(Object::event("chosen")).line() + "\n").as_bytes());

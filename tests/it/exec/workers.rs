@@ -120,6 +120,33 @@ fn ask_all_says_that_a_slow_request_may_have_been_handled() {
     });
 }
 
+/// The number of clients that can send requests at once.
+const CALLERS: usize = 256;
+
+#[test]
+fn waiting_requests_leave_room_for_their_worker() {
+    let dev = Machine::developer(&[]);
+    let mut clients = Vec::from_iter((0..CALLERS).map(|_| requester(&dev)));
+    clients[0].write("{\"service\":\"work\",\"length\":0}\n");
+    assert_fails(&dev.run(&["ask", "--any", "work"]), 3, &["256 clients already"]);
+    let _server = serve(&dev, "room lab", "echo done");
+    assert_eq!(Json::parse(&clients[0].line()).text("event"), "ok");
+}
+
+#[test]
+fn the_client_that_is_idle_longest_makes_room_for_a_new_one() {
+    let dev = Machine::developer(&[]);
+    let _server = serve(&dev, "room lab", "cat");
+    let mut clients = Vec::from_iter((0..CALLERS).map(|_| requester(&dev)));
+    for at in [0, 1, 0] {
+        assert_eq!(clients[at].request("", "early").as_deref(), Ok("early"));
+    }
+    assert_eq!(requester(&dev).request("", "new").as_deref(), Ok("new"));
+    assert_eq!(Json::parse(&clients[1].line()).text("error"), "too_many_clients");
+    assert_eq!(clients[1].line(), "");
+    assert_eq!(clients[0].request("", "late").as_deref(), Ok("late"));
+}
+
 #[test]
 fn a_queued_request_that_is_too_large_for_a_mark_learns_that_it_can_wait() {
     let mut dev = Machine::developer(&[]);

@@ -39,6 +39,10 @@ use crate::{
 /// uses a file descriptor.
 const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
 
+/// Maximum number of *callers*: clients that send requests or look for a free device. Each uses a file descriptor.
+/// They are counted apart from the other upgrades, since they may be waiting for a worker that has yet to connect.
+const CONTROL_CALLERS: usize = 2 * TUNNEL_CHANNELS;
+
 /// How long a visitor is served.
 const CONTROL_VISIT: Duration = Duration::from_secs(10);
 
@@ -55,6 +59,8 @@ pub(super) struct Clients {
     /// The clients that speak JSON lines. A future returns its client if that asks for an upgrade.
     lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
     upgraded: FuturesUnordered<future::Boxed<()>>,
+    /// See [`CONTROL_CALLERS`].
+    callers: FuturesUnordered<future::Boxed<()>>,
     requests: Arc<Requests>,
     /// Until when new clients wait for a place, if one has had to wait since the last was admitted.
     waits_until: Option<Instant>,
@@ -68,6 +74,7 @@ impl Clients {
             lines: FuturesUnordered::new(),
             // The calls of peers are served like one more client.
             upgraded: FuturesUnordered::from_iter([Box::pin(calls) as future::Boxed<()>]),
+            callers: FuturesUnordered::new(),
             requests,
             waits_until: None,
         }
@@ -112,22 +119,32 @@ impl Clients {
     /// Polls the clients that were woken, and starts serving those that upgrade.
     fn poll(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(client)) = self.lines.poll_next_unpin(cx) {
-            match client {
-                Some(client) if self.upgraded.len() <= CONTROL_UPGRADES => {
-                    self.upgraded.push(client.serve(self.requests.clone()))
-                }
-                Some(client) => {
-                    refuse(
-                        &client.stream,
-                        &format!(
-                            "there are {CONTROL_UPGRADES} clients already that forward, serve or call; try again later"
-                        ),
-                    );
-                }
-                None => {}
+            if let Some(client) = client {
+                self.upgrade(client);
             }
         }
-        while let Poll::Ready(Some(())) = self.upgraded.poll_next_unpin(cx) {}
+        for clients in [&mut self.callers, &mut self.upgraded] {
+            while let Poll::Ready(Some(())) = clients.poll_next_unpin(cx) {}
+        }
+    }
+
+    /// Begins to serve a client's upgrade, or refuses it if there are too many of its kind.
+    fn upgrade(&mut self, client: Upgraded) {
+        let is_caller = features::REQUESTS.is_built && (client.line.is_request() || client.line.is_any());
+        let (clients, has_place, limit, activity) = if is_caller {
+            let has_place = self.callers.len() < CONTROL_CALLERS || self.requests.dismiss_idle_client();
+            (&self.callers, has_place, CONTROL_CALLERS, "wait for a response or a device")
+        } else {
+            (&self.upgraded, self.upgraded.len() <= CONTROL_UPGRADES, CONTROL_UPGRADES, "forward or serve")
+        };
+        if has_place {
+            clients.push(client.serve(self.requests.clone()));
+        } else {
+            refuse(
+                &client.stream,
+                &format!("there are {limit} clients already that {activity}; try again later"),
+            );
+        }
     }
 }
 

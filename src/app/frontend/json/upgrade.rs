@@ -81,6 +81,11 @@ impl UpgradeLine {
         self.is_valid("any")
     }
 
+    /// Whether the client sends requests.
+    pub(crate) fn is_request(&self) -> bool {
+        self.is_valid("request")
+    }
+
     /// Whether the client is `warren runner`. That upgrade is no [`Upgrade`].
     pub(crate) fn is_runner(&self) -> bool {
         self.is_valid("runner")
