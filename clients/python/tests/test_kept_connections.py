@@ -59,11 +59,78 @@ class KeptConnections(TwoNodes, unittest.IsolatedAsyncioTestCase):
         wide = array("I", [1, 2])
         self.assertEqual(self.caller.request("pi", "echo", memoryview(wide)), wide.tobytes())
 
-    async def test_few_connections_are_kept_after_a_burst(self):
-        async with await warren.aio.connect(self.ada.control) as client:
-            sent = numbers(0, 16)
-            self.assertEqual(await asyncio.gather(*(client.request("pi", "echo", data) for data in sent)), sent)
-            self.assertEqual(len(client._core.requester._open), limits.IDLE_REQUEST_CONNECTIONS)
+    async def test_bursts_of_any_size_share_a_limited_number_of_connections(self):
+        sent = numbers(0, 400)
+        with mock.patch.object(limits, "RUNNING_REQUESTS", 8):
+            client = await warren.aio.connect(self.ada.control)
+        async with client:
+            with mock.patch.object(Connection, "open", wraps=Connection.open) as opened:
+                for _ in range(2):
+                    self.assertEqual(await asyncio.gather(*(client.request("pi", "echo", data) for data in sent)), sent)
+        self.assertEqual(opened.call_count, 8)
+
+    async def test_requests_wait_in_order_and_one_that_gives_up_is_not_sent(self):
+        started, may_finish = self.serve_slowly()
+        with mock.patch.object(limits, "RUNNING_REQUESTS", 1):
+            client = await warren.aio.connect(self.ada.control)
+
+        async def ask(*payloads):
+            for data in payloads:
+                await client.request("pi", "slow", data)
+
+        async with client:
+            first, cancelled, second = map(asyncio.create_task, [ask(b"1", b"3"), ask(b"cancelled"), ask(b"2")])
+            self.assertEqual(await asyncio.to_thread(started.get, timeout=PATIENCE), b"1")
+            with self.assertRaisesRegex(warren.TooManyClientsError, "not sent"):
+                await client.request("pi", "slow", b"late", timeout=0.01)
+            cancelled.cancel()
+            may_finish.set()
+            await asyncio.gather(first, second)
+        self.assertEqual(list(started.queue), [b"2", b"3"])
+
+    def test_threads_take_turns_and_a_child_waits_for_none_of_them(self):
+        self.serve_slowly()
+        program = """
+            import os, threading, warren
+            from concurrent.futures import ThreadPoolExecutor
+            warren._core.limits.RUNNING_REQUESTS = 2
+            client = warren.connect()
+            sent = [b"%d" % number for number in range(200)]
+            with ThreadPoolExecutor(8) as pool:
+                print(list(pool.map(lambda data: client.request("pi", "echo", data), sent)) == sent, flush=True)
+            for _ in range(3):
+                threading.Thread(target=client.request, args=["pi", "slow"], daemon=True).start()
+            while len(client._core.requester._turns.queue) < 3:
+                os.sched_yield()
+            if os.fork() == 0:
+                print(client.request("pi", "echo", b"child", timeout=10), flush=True)
+            else:
+                os.wait()
+            os._exit(0)
+        """
+        self.assertEqual(self.ada.run_python(program), "True\nb'child'\n")
+
+    def test_a_lack_of_descriptors_delays_requests_and_is_an_error_of_the_package(self):
+        program = """
+            import asyncio, resource, warren.aio
+            async def main():
+                client = await warren.aio.connect()
+                resource.setrlimit(resource.RLIMIT_NOFILE, (16, 16))
+                print(set(await asyncio.gather(*(client.request("pi", "echo", b"1") for _ in range(50)))))
+                try:
+                    await warren.aio.connect()
+                except warren.TooManyClientsError as error:
+                    print(error)
+            asyncio.run(main())
+        """
+        expected = "{b'1'}\ncannot open a socket (Too many open files); check 'ulimit -n'\n"
+        self.assertEqual(self.ada.run_python(program), expected)
+
+    def test_idle_connections_give_way_to_other_clients(self):
+        # A node accepts 256 connections for requests.
+        clients = [self.ada.connect() for _ in range(260)]
+        for client in clients + clients[:2]:
+            self.assertEqual(client.request("pi", "echo", b"1", timeout=PATIENCE), b"1")
 
     def test_a_request_waits_for_the_restart_of_its_node(self):
         for how in (signal.SIGTERM, signal.SIGKILL):

@@ -14,7 +14,7 @@ class NodeUnavailableError(WarrenError):
 
 
 class TooManyClientsError(NodeUnavailableError):
-    """The node has reached its limit of clients."""
+    """The node has reached its limit of clients, or this process can open no further connection."""
 
 
 class AccessDeniedError(WarrenError):

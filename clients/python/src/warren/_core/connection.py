@@ -55,7 +55,10 @@ class Connection:
     @classmethod
     def open(cls, runtime: Runtime, path: str) -> "Connection":
         """Connect to a control socket. A Unix socket accepts or refuses at once."""
-        connection = cls(runtime, socket.socket(socket.AF_UNIX))
+        try:
+            connection = cls(runtime, socket.socket(socket.AF_UNIX))
+        except OSError as error:
+            raise TooManyClientsError(f"cannot open a socket ({error.strerror}); check 'ulimit -n'") from error
         try:
             connection._socket.connect(path)
         except OSError as error:

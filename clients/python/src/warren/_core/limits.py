@@ -78,8 +78,9 @@ REQUEST_GRACE = 1.0
 # Maximum size of the names and tags of a request, in JSON. With the numbers, they fit the node's 8 KiB for the line.
 REQUEST_HEAD_BYTES = 8000
 
-# Maximum number of idle connections that are kept for requests. Each counts as a client, and a small node has only 8.
-IDLE_REQUEST_CONNECTIONS = 4
+# Maximum number of requests that run at once, and so of the connections for them. It is half of what a node accepts,
+# and a small part of the usual limit of 1,024 open files. Further requests wait in this process.
+RUNNING_REQUESTS = 128
 
 # Number of request lines, and of answer lines, that are kept to spare their JSON coding. Most programs repeat a few.
 CACHED_LINES = 256

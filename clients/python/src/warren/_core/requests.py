@@ -16,6 +16,7 @@ from ..errors import (
     OutcomeUnknownError,
     ServiceError,
     TimeoutError,
+    TooManyClientsError,
     WarrenError,
 )
 from ..models import Response
@@ -24,6 +25,7 @@ from .connection import Connection, ConnectionLostError
 from .node import Node
 from .protocol import Json
 from .timing import Backoff, Deadline
+from .turns import Turns
 
 _REPEAT_ADVICE = "repeat the request only if handling it twice does no harm"
 
@@ -69,7 +71,7 @@ def _parse(line: bytes) -> Json:
 
 
 class Requester:
-    """Gives each request a connection of its own, and keeps a few idle ones for later requests.
+    """Gives each request a connection of its own, and keeps that for later requests until the node needs its place.
 
     It takes no lock, so a signal handler or a finalizer can send a request in the middle of another one.
     """
@@ -78,6 +80,7 @@ class Requester:
         self._node = node
         self._idle: list[Connection] = []
         self._open: set[Connection] = set()
+        self._turns = Turns(node.runtime, limits.RUNNING_REQUESTS)
         self._is_closed = False
 
     def close(self) -> None:
@@ -90,20 +93,32 @@ class Requester:
         payload = protocol.request_payload(data)
         deadline = Deadline(timeout, "the node's answer; the request may still be handled", limits.REQUEST_GRACE)
         backoff = None
-        while True:
-            kept = self._take_idle()
-            outcome = kept or await self._connect(deadline)
-            if isinstance(outcome, Connection):
-                result = await self._exchange(outcome, target, payload, deadline)
-                if isinstance(result, Response):
-                    return result
-                outcome = result
-            self._check_open()
-            # A kept connection may have led to a node that has since been restarted.
-            if not kept:
-                backoff = backoff or Backoff(self._node.runtime)
-                if not await backoff.pause(deadline):
-                    raise outcome
+        turns = self._turns
+        try:
+            turns.queue.append(deadline)
+            if len(turns.queue) > turns.limit and not await turns.wait(deadline):
+                raise TooManyClientsError(f"the request was not sent, because {turns.limit} others are still running")
+            while True:
+                kept = self._take_idle()
+                outcome = kept or await self._connect(deadline)
+                if isinstance(outcome, Connection):
+                    result = await self._exchange(outcome, target, payload, deadline)
+                    if isinstance(result, Response):
+                        return result
+                    outcome = result
+                self._check_open()
+                # The node may have closed a kept connection, or have been restarted.
+                if not kept:
+                    backoff = backoff or Backoff(self._node.runtime)
+                    if not await backoff.pause(deadline):
+                        raise outcome
+        finally:
+            try:
+                turns.queue.remove(deadline)
+            except ValueError:
+                # The request has begun in the parent process.
+                pass
+            turns.wake()
 
     def _take_idle(self) -> Connection | None:
         while True:
@@ -156,7 +171,7 @@ class Requester:
                 data = await connection.read_exactly(answer["length"], deadline)
                 is_reusable = True
                 return Response(data, answer["peerId"], answer["name"])
-            is_reusable = answer["error"] not in ("bad_value", "ended")
+            is_reusable = answer["error"] not in ("bad_value", "ended", "too_many_clients")
         except TimeoutError:
             raise
         except WarrenError as error:
@@ -165,7 +180,7 @@ class Requester:
                 return ConnectionLostError()
             raise OutcomeUnknownError(f"{target.description} has not answered ({error}); {_REPEAT_ADVICE}") from error
         finally:
-            if is_reusable and len(self._idle) < limits.IDLE_REQUEST_CONNECTIONS:
+            if is_reusable:
                 self._idle.append(connection)
             else:
                 self._discard(connection)
