@@ -17,12 +17,11 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::channel::oneshot;
 use libp2p::PeerId;
-use smol::future::or;
 use socket2::Socket;
 
 use crate::{
     app::frontend::passing,
-    base::{delay::Delay, mutex::Mutex},
+    base::{mutex::Mutex, timeout::timeout},
     engine::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
         boards::failures::Failures,
@@ -60,8 +59,8 @@ pub(super) struct Incoming {
 struct State {
     /// The process that has waited longest for work comes first.
     processes: Vec<Arc<Process>>,
-    /// The calls that wait for a worker, oldest first. Dropping a sender wakes its call.
-    waiting: Vec<(Service, oneshot::Sender<()>)>,
+    /// The calls that wait for a worker, oldest first. Dropping a sender tells its call that the service is gone.
+    waiting: Vec<(Need, oneshot::Sender<Worker>)>,
     failures: Failures,
 }
 
@@ -100,6 +99,7 @@ pub(super) struct Worker {
 }
 
 /// The workers that a call can use.
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Need {
     pub(super) service: Service,
     pub(super) caller: PeerId,
@@ -152,41 +152,63 @@ impl Workers {
                 state.idle.insert(0, Slot::Control(control.get_ref().clone()));
             }
             drop(state);
-            self.wake(&process.service);
+            self.assign(&process.service);
         }
         Ok(())
     }
 
     /// Reserves a worker. Unless `may_wait`, it has to be idle now.
     pub(super) async fn reserve(&self, need: &Need, may_wait: bool) -> Result<Worker, Shortage> {
+        let mut assigned = {
+            let mut state = self.state.lock();
+            match state.choose(need, Instant::now()) {
+                Err(Shortage::Busy) if may_wait => {}
+                result => return result,
+            }
+            let (sender, assigned) = oneshot::channel();
+            state.waiting.retain(|(_, sender)| !sender.is_canceled());
+            state.waiting.push((need.clone(), sender));
+            assigned
+        };
         loop {
-            let change = {
-                let mut state = self.state.lock();
-                match state.choose(need, Instant::now()) {
-                    Err(Shortage::Busy) if may_wait => {}
-                    result => return result,
-                }
-                let (sender, change) = oneshot::channel();
-                state.waiting.retain(|(_, sender)| !sender.is_canceled());
-                state.waiting.push((need.service.clone(), sender));
-                change
-            };
-            // Waking all calls at once keeps their order.
-            let woken = async { _ = change.await };
-            or(woken, async {
-                Delay::new(LOOK_INTERVAL).await;
-                self.wake(&need.service);
-            })
-            .await;
+            if let Some(worker) = timeout(LOOK_INTERVAL, &mut assigned).await {
+                return worker.or(Err(Shortage::Gone));
+            }
+            self.assign(&need.service);
         }
     }
 
-    fn wake(&self, service: &Service) {
-        self.state.lock().waiting.retain(|(awaited, _)| awaited != service);
+    /// Gives the idle workers of a service to the calls that have waited longest, and wakes only those.
+    fn assign(&self, service: &Service) {
+        loop {
+            let Some((sender, worker)) = self.state.lock().next_assignment(service) else { return };
+            // This may drop the worker, which locks the state.
+            let _ = sender.send(worker);
+        }
     }
 }
 
 impl State {
+    /// Removes the oldest waiting call that gets a worker now, and the earlier ones whose service is gone.
+    fn next_assignment(&mut self, service: &Service) -> Option<(oneshot::Sender<Worker>, Worker)> {
+        let mut at = 0;
+        // Most waiting calls have the same need, which is then tried only once.
+        let mut unmet = None;
+        loop {
+            let (need, sender) = self.waiting.get(at)?;
+            if need.service != *service || sender.is_canceled() || unmet.as_ref() == Some(need) {
+                at += 1;
+                continue;
+            }
+            let need = need.clone();
+            match self.choose(&need, Instant::now()) {
+                Ok(worker) => return Some((self.waiting.remove(at).1, worker)),
+                Err(Shortage::Gone) => drop(self.waiting.remove(at)),
+                Err(Shortage::Busy) => unmet = Some(need),
+            }
+        }
+    }
+
     /// Gives the processes their turns. One that has just failed rests, because it would always be idle.
     fn choose(&mut self, need: &Need, now: Instant) -> Result<Worker, Shortage> {
         let fits = |process: &Process| {
@@ -227,7 +249,7 @@ impl Drop for Registration<'_> {
         state.idle = Vec::new();
         state.awaited_until = Some(Instant::now() + if *uses_lanes { WORKER_START } else { Duration::ZERO });
         drop(state);
-        workers.wake(service);
+        workers.assign(service);
     }
 }
 
@@ -281,7 +303,7 @@ impl Drop for Worker {
             state.idle.extend(self.slot.take());
         }
         drop(state);
-        self.process.workers.wake(&self.process.service);
+        self.process.workers.assign(&self.process.service);
     }
 }
 
@@ -330,8 +352,8 @@ impl Calls for Process {
 
 impl Process {
     fn enqueue(&self, peer: PeerId, service: Service, duplex: Duplex) -> Result<(), Reason> {
-        let is_waiting = |(service, sender): &&(Service, oneshot::Sender<()>)| {
-            *service == self.service && !sender.is_canceled()
+        let is_waiting = |(need, sender): &&(Need, oneshot::Sender<Worker>)| {
+            need.service == self.service && !sender.is_canceled()
         };
         let waiting = self.workers.state.lock().waiting.iter().filter(is_waiting).count();
         if waiting + self.workers.calls.len() >= TUNNEL_CHANNELS {
