@@ -122,6 +122,8 @@ pub(super) struct SendLog {
     acknowledged: u32,
     /// How many of `bytes` have been written to the current stream.
     written: usize,
+    /// How many of `bytes` lead up to the end of the latest bulk data, which [`express`] copies overtake.
+    bulk_bytes: usize,
     /// The number of bytes added since the last request for an acknowledgement.
     bytes_since_ack_request: usize,
     /// The maximum window of the log and of each channel, which depends on the free memory.
@@ -415,6 +417,7 @@ impl SendLog {
         self.bytes.drain(..newly_acknowledged);
         self.acknowledged = received;
         self.written = self.written.saturating_sub(newly_acknowledged);
+        self.bulk_bytes = self.bulk_bytes.saturating_sub(newly_acknowledged);
         true
     }
 

@@ -19,6 +19,10 @@ use crate::engine::tunnels::limits;
 /// Number of bytes that a channel may send in a burst and still overtake bulk data: a screen of text.
 const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 
+/// The least size of a write that counts as bulk data: most of a packet. Smaller writes of a channel merge in its socket
+/// as soon as the link is too slow for them.
+const BULK_WRITE_BYTES: usize = 1024;
+
 /// Length of the header before each copy.
 const HEADER_BYTES: usize = 16;
 
@@ -65,7 +69,12 @@ impl Channel {
     pub(super) fn queue_copy(&mut self, bytes: &[u8], log: &mut SendLog) {
         let counters = &mut self.counters;
         let is_small_write = counters.is_sparse(log) && bytes.len() <= limits::TUNNEL_COPY_BYTES;
-        let has_bulk_data = log.len() >= TUNNEL_SPARSE_BYTES;
+        // Small writes are no bulk data, however many of them wait for their acknowledgement. A tunnel that carries
+        // only requests would otherwise send each twice.
+        if !is_small_write && bytes.len() >= BULK_WRITE_BYTES {
+            log.bulk_bytes = log.len() + bytes.len();
+        }
+        let has_bulk_data = log.bulk_bytes >= TUNNEL_SPARSE_BYTES;
         let has_space = log.copies.len() < limits::TUNNEL_WINDOW;
         if is_small_write && has_bulk_data && has_space {
             for number in [log.tunnel, self.id, counters.sent, bytes.len() as u32] {

@@ -198,6 +198,21 @@ fn a_keystroke_overtakes_the_data_of_another_channel() {
 }
 
 #[test]
+fn small_writes_of_many_channels_are_not_copied_once_the_bulk_data_has_arrived() {
+    const CHANNELS: usize = 32;
+
+    let (mut a, mut b) = pair(CHANNELS);
+    send(&mut a, 0, usize::MAX);
+    settle(&mut a, &mut b);
+    a.log.set_window_from_free_bytes(limits::TUNNEL_BYTES);
+    // The first of these channels carries too much to be sparse.
+    for at in [1; 100].into_iter().chain((2..CHANNELS).cycle().take(400)) {
+        assert_eq!(send(&mut a, at, 128).len(), 128);
+    }
+    assert_eq!(a.log.copies.len(), 0);
+}
+
+#[test]
 fn copies_of_another_tunnel_or_of_any_length_are_refused() {
     let copy = |numbers: [u32; 4]| numbers.map(u32::to_be_bytes).concat();
     assert!(pair(1).1.receive_copies(&mut copy([3, 1, 0, 2048])));
