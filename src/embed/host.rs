@@ -8,7 +8,7 @@ use std::{
     io,
     pin::{Pin, pin},
     sync::Arc,
-    task::Poll,
+    task::{Context, Poll, Waker},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -127,8 +127,13 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
         // When the previous poll ended. Reusing it saves one reading of the clock per poll.
         let mut previous_end = None;
         let mut worked = Duration::ZERO;
+        // The loop notices by itself when a side is woken. Waking the thread as well would make the reactor check for
+        // events once more before it waits, which takes five system calls.
+        let awake = &mut Context::from_waker(Waker::noop());
         loop {
-            let chosen = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
+            let chosen = match (sides[0].is_woken(awake), sides[1].is_woken(awake)) {
+                // Registers the thread's waker with both sides. Until then, another thread may have woken one.
+                (false, false) if sides.iter().any(|side| side.is_woken(cx)) => continue,
                 (false, false) => return Poll::Pending,
                 (true, false) => 0,
                 (true, true) if spent[0] <= spent[1] => 0,
@@ -139,7 +144,7 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
             // is idle, and then keep the thread for long.
             spent[other] = spent[other].max(spent[chosen]);
             let began = previous_end.unwrap_or_else(Instant::now);
-            if Pin::new(&mut sides[chosen]).poll(cx).is_ready() {
+            if Pin::new(&mut sides[chosen]).poll(awake).is_ready() {
                 return Poll::Ready(());
             }
             let now = Instant::now();
@@ -159,6 +164,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+    use crate::base::bell::Bell;
 
     #[test]
     fn two_starts_draw_different_ids_even_if_their_clocks_agree() {
@@ -169,6 +175,43 @@ mod tests {
             id
         };
         assert_ne!(draw(), draw());
+    }
+
+    #[test]
+    fn only_a_side_that_is_woken_after_the_poll_wakes_the_thread() {
+        let stays_asleep = |side| {
+            let thread = Bell::new();
+            let has_woken_thread = || thread.poll(&mut Context::from_waker(Waker::noop())).is_ready();
+            assert!(has_woken_thread(), "a new bell has rung");
+            let (sender, receiver) = async_channel::bounded(1);
+            let working = pin!(async {
+                future::yield_now().await;
+                let _ = receiver.recv().await;
+            });
+            let idle = pin!(future::pending());
+            let mut sides = [WhenWoken::new(working), WhenWoken::new(idle)];
+            sides.swap(0, side);
+            let mut both = pin!(poll_fairly(sides));
+            assert!(both.as_mut().poll(&mut Context::from_waker(&thread.waker)).is_pending());
+            if has_woken_thread() {
+                return false;
+            }
+            assert!(sender.try_send(()).is_ok() && has_woken_thread());
+            true
+        };
+        for side in 0..2 {
+            // A poll that happens to take long wakes the thread on purpose.
+            assert!((0..100).any(|_| stays_asleep(side)));
+        }
+    }
+
+    #[test]
+    fn no_wake_up_from_another_thread_is_lost() {
+        let (sender, receiver) = async_channel::bounded(1);
+        let sending = thread::spawn(move || (0..20_000).try_for_each(|number| sender.send_blocking(number)));
+        let receive = || async { while receiver.recv().await.is_ok() {} };
+        future::block_on(poll_fairly([WhenWoken::new(pin!(receive())), WhenWoken::new(pin!(receive()))]));
+        assert!(sending.join().is_ok_and(|sent| sent.is_ok()) && receiver.is_empty());
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(super) const WORK_BETWEEN_CHECKS: Duration = Duration::from_millis(1);
 const PERIOD: Duration = Duration::from_millis(50);
 
 /// The number of wake-ups in a period from which the node is busy. A connection's handshake causes fewer.
-const BUSY_WAKE_UPS: u32 = 100;
+const BUSY_WAKE_UPS: u32 = 64;
 
 /// The number of wake-ups in a period below which a busy node is quiet again. A hundred messages a second
 /// cause fewer, and cost less CPU time if async-io's thread waits for them.
