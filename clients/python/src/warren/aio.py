@@ -132,7 +132,7 @@ class Client(_Closable):
         self, peer: str, service: str, data: bytes = b"", *, timeout: float | None = limits.REQUEST_TIMEOUT
     ) -> bytes:
         """Send a request to a service of a node, and return the response. See `warren.Client.request`."""
-        return (await self._core.requester.send(requests.at_peer(peer, service), data, timeout)).data
+        return (await self._core.requester.send(requests.at_peer(peer, service), data, timeout))[0]
 
     async def request_any(
         self,
@@ -144,7 +144,8 @@ class Client(_Closable):
         timeout: float | None = limits.REQUEST_TIMEOUT,
     ) -> Response:
         """Send a request to one free device that offers a service. See `warren.Client.request_any`."""
-        return await self._core.requester.send(requests.at_any_device(service, tags, room), data, timeout)
+        target = requests.at_any_device(service, tags, room)
+        return Response(*await self._core.requester.send(target, data, timeout))
 
     async def serve(
         self,

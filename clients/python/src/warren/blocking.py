@@ -180,7 +180,7 @@ class Client(_Closable):
             ServiceError: The service has answered with an error.
             OutcomeUnknownError, TimeoutError: The service may have handled the request.
         """
-        return run_blocking(self._core.requester.send(requests.at_peer(peer, service), data, timeout)).data
+        return run_blocking(self._core.requester.send(requests.at_peer(peer, service), data, timeout))[0]
 
     def request_any(
         self,
@@ -208,7 +208,8 @@ class Client(_Closable):
             ServiceError: The service has answered with an error.
             OutcomeUnknownError, TimeoutError: The service may have handled the request.
         """
-        return run_blocking(self._core.requester.send(requests.at_any_device(service, tags, room), data, timeout))
+        target = requests.at_any_device(service, tags, room)
+        return Response(*run_blocking(self._core.requester.send(target, data, timeout)))
 
     def serve(
         self,

@@ -89,6 +89,23 @@ class Connection:
         """Queue bytes. `flush` sends them, and so does the next read."""
         self._output += data
 
+    def write_at_once(self, data: bytes) -> bool:
+        """Like `write`, but try to send the bytes now. Return whether all are sent, so that no `flush` is needed."""
+        sent = 0
+        self._users.append(None)
+        try:
+            if not self._output and not self._is_closed:
+                sent = self._socket.send(data, _NO_SIGNAL)
+        except (BlockingIOError, ConnectionError):
+            # `flush` waits, or reports the loss.
+            pass
+        finally:
+            self._end_use()
+        if sent == len(data):
+            return True
+        self._output += memoryview(data)[sent:]
+        return False
+
     def write_json(self, command: Json) -> None:
         self.write(protocol.encode(command))
 
@@ -126,12 +143,16 @@ class Connection:
             if searched > limit:
                 raise WarrenError(f"received a line of more than {limit} bytes; check that the other end is warren")
             await self._fill(deadline)
-        return self._take(end + 1)[:-1]
+        line = bytes(self._input[:end])
+        del self._input[: end + 1]
+        return line
 
     async def read_exactly(self, length: int, deadline: Deadline) -> bytes:
         while len(self._input) < length:
             await self._fill(deadline)
-        return self._take(length)
+        data = bytes(self._input[:length])
+        del self._input[:length]
+        return data
 
     async def read_json(self, deadline: Deadline) -> Json:
         event: Json = json.loads(await self.read_line(deadline))
@@ -196,11 +217,6 @@ class Connection:
             self.has_ended = not self._is_closed
             raise ConnectionLostError()
         self._input += data
-
-    def _take(self, length: int) -> bytes:
-        data = bytes(self._input[:length])
-        del self._input[:length]
-        return data
 
     def _shut_down(self, how: int) -> None:
         self._users.append(None)

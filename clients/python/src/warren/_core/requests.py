@@ -19,7 +19,6 @@ from ..errors import (
     TooManyClientsError,
     WarrenError,
 )
-from ..models import Response
 from . import limits, protocol
 from .connection import Connection, ConnectionLostError
 from .node import Node
@@ -28,6 +27,9 @@ from .timing import Backoff, Deadline
 from .turns import Turns
 
 _REPEAT_ADVICE = "repeat the request only if handling it twice does no harm"
+
+# The fields of a `Response`. Most callers need only the first, and the object is slow to build.
+ResponseFields = tuple[bytes, str, str]
 
 
 class Target(NamedTuple):
@@ -88,7 +90,7 @@ class Requester:
         for connection in list(self._open):
             self._discard(connection)
 
-    async def send(self, target: Target, data: bytes, timeout: float | None) -> Response:
+    async def send(self, target: Target, data: bytes, timeout: float | None) -> ResponseFields:
         """Send a request at most once. Until it is sent, wait for a node that restarts or has too many clients."""
         payload = protocol.request_payload(data)
         deadline = Deadline(timeout, "the node's answer; the request may still be handled", limits.REQUEST_GRACE)
@@ -103,7 +105,7 @@ class Requester:
                 outcome = kept or await self._connect(deadline)
                 if isinstance(outcome, Connection):
                     result = await self._exchange(outcome, target, payload, deadline)
-                    if isinstance(result, Response):
+                    if isinstance(result, tuple):
                         return result
                     outcome = result
                 self._check_open()
@@ -150,7 +152,7 @@ class Requester:
 
     async def _exchange(
         self, connection: Connection, target: Target, payload: bytes, deadline: Deadline
-    ) -> Response | NodeUnavailableError:
+    ) -> ResponseFields | NodeUnavailableError:
         """Return the response, or the reason why the node has certainly sent nothing.
 
         That reason is not raised, because a signal handler can raise the same exception at any point.
@@ -160,8 +162,8 @@ class Requester:
         try:
             remaining = deadline.remaining()
             limit = b"" if remaining is None else b',"timeoutMs":%d' % math.ceil(remaining * 1000)
-            connection.write(b'%b,"length":%d%b}\n%b' % (target.head, len(payload), limit, payload))
-            if not await connection.flush_unless_lost(deadline):
+            request = b'%b,"length":%d%b}\n%b' % (target.head, len(payload), limit, payload)
+            if not connection.write_at_once(request) and not await connection.flush_unless_lost(deadline):
                 return ConnectionLostError()
             answer = _parse(await connection.read_line(deadline))
             while answer["event"] == "chosen":
@@ -170,7 +172,7 @@ class Requester:
             if answer["event"] == "ok":
                 data = await connection.read_exactly(answer["length"], deadline)
                 is_reusable = True
-                return Response(data, answer["peerId"], answer["name"])
+                return data, answer["peerId"], answer["name"]
             is_reusable = answer["error"] not in ("bad_value", "ended", "too_many_clients")
         except TimeoutError:
             raise

@@ -106,8 +106,8 @@ class Service(Resource):
                 sender, _, length = (await lane.read_line(never)).decode().partition(" ")
                 self._busy_lanes.add(lane)
                 data = await lane.read_exactly(int(length), Deadline(limits.CALLER_TIMEOUT, "the request"))
-                lane.write(await self._respond(Request(data, sender)))
-                await lane.flush(Deadline(limits.CALLER_TIMEOUT, "the caller to read the response"))
+                if not lane.write_at_once(await self._respond(Request(data, sender))):
+                    await lane.flush(Deadline(limits.CALLER_TIMEOUT, "the caller to read the response"))
                 self._busy_lanes.discard(lane)
         except WarrenError as error:
             if lane in self._busy_lanes:
