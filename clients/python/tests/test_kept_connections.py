@@ -88,6 +88,12 @@ class KeptConnections(TwoNodes, unittest.IsolatedAsyncioTestCase):
             await asyncio.gather(first, second)
         self.assertEqual(list(started.queue), [b"2", b"3"])
 
+    def test_a_handler_does_not_wait_behind_the_requests_that_wait_for_it(self):
+        with mock.patch.object(limits, "RUNNING_REQUESTS", 1):
+            client = self.ada.connect()
+        client.serve("relay", lambda request: client.request("pi", "echo", request.data), allow="room den")
+        self.assertEqual(client.request(self.ada.peer_id, "relay", b"1", timeout=PATIENCE), b"1")
+
     def test_threads_take_turns_and_a_child_waits_for_none_of_them(self):
         self.serve_slowly()
         program = """

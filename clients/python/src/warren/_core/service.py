@@ -14,6 +14,7 @@ from .node import Link, Node, log
 from .offer import Offer
 from .resource import Resource, closing_limit
 from .timing import Deadline
+from .turns import is_in_handler
 
 
 class Service(Resource):
@@ -98,6 +99,7 @@ class Service(Resource):
             self._has_ended.set()
 
     async def _serve_lane(self) -> None:
+        is_in_handler.set(True)
         lane = await self._offer.next_lane()
         self._lanes.add(lane)
         never = Deadline(None, "a request")

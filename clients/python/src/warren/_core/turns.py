@@ -2,10 +2,15 @@
 
 import os
 import weakref
+from contextvars import ContextVar
 
 from .latches import Latch
 from .runtime import Runtime
 from .timing import Deadline
+
+# Whether this thread or task runs a service's handler. Its operations never wait for their turn, because the running
+# ones may be waiting for its response. Only the node limits them.
+is_in_handler = ContextVar("is_in_handler", default=False)
 
 
 class Turns:
@@ -26,6 +31,8 @@ class Turns:
 
     async def wait(self, deadline: Deadline) -> bool:
         """Wait for the operation's turn. Return false if its deadline passes first."""
+        if is_in_handler.get():
+            return True
         latch = self._waiting[deadline] = self._runtime.new_latch()
         try:
             self.wake()
