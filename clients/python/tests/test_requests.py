@@ -72,7 +72,14 @@ class Requests(TwoNodes):
     def test_a_request_times_out(self):
         finished = threading.Event()
         self.server.serve("slow", lambda request: b"%d" % finished.wait(PATIENCE), allow="room den")
-        self.assertRaises(warren.TimeoutError, self.caller.request, "pi", "slow", timeout=0.1)
+
+        def times_out():
+            # On a busy machine, the request may not even leave in this time.
+            with self.assertRaises((warren.TimeoutError, warren.ServiceUnavailableError)) as raised:
+                self.caller.request("pi", "slow", timeout=0.1)
+            return isinstance(raised.exception, warren.TimeoutError)
+
+        eventually(times_out)
         finished.set()
 
     def test_a_request_whose_node_stops_has_an_unknown_outcome(self):
