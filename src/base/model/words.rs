@@ -2,7 +2,11 @@
 
 /// Case-folded search terms. A text matches if it contains all of them, so an empty list matches every text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Words(Vec<String>);
+pub(crate) struct Words {
+    terms: Vec<String>,
+    /// The [classes of bytes](byte_classes) that a matching text has before it is folded.
+    needed_classes: u64,
+}
 
 impl Words {
     /// Splits a query into terms at white space.
@@ -11,35 +15,60 @@ impl Words {
         for word in typed.split_whitespace() {
             words.push(folded(word.as_bytes()));
         }
-        Words(words)
+        Words::of(words)
     }
 
     /// Creates a single term, which may contain white space.
     pub(crate) fn phrase(typed: &str) -> Self {
-        Words(vec![folded(typed.as_bytes())])
+        Words::of(vec![folded(typed.as_bytes())])
+    }
+
+    fn of(terms: Vec<String>) -> Self {
+        // Characters beyond ASCII fold to these four: ı, the Kelvin sign, ß and ’.
+        let needed_classes = byte_classes(terms.concat().as_bytes()) & !byte_classes(b"iks'");
+        Words { terms, needed_classes }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.terms.is_empty()
     }
 
     /// Whether `text` contains all terms. Bytes that are not UTF-8 are skipped, so `text` may be several
     /// texts with binary data between them.
     pub(crate) fn are_in(&self, text: &[u8]) -> bool {
+        // This rules out most texts in a fraction of the time that folding takes.
+        if self.needed_classes & !byte_classes(text) != 0 {
+            return false;
+        }
         let text = folded(text);
-        self.0.iter().all(|word| text.contains(word.as_str()))
+        self.terms.iter().all(|word| text.contains(word.as_str()))
     }
 
     /// Like [`Self::are_in`], but each term must match a whole word, with no letter or digit next to it.
     pub(crate) fn are_whole_in(&self, text: &[u8]) -> bool {
         let text = folded(text);
-        self.0.iter().all(|word| {
+        self.terms.iter().all(|word| {
             text.match_indices(word.as_str()).any(|(at, _)| {
                 !text[..at].ends_with(char::is_alphanumeric)
                     && !text[at + word.len()..].starts_with(char::is_alphanumeric)
             })
         })
     }
+}
+
+/// Returns a bit for each class of bytes in a text. Both cases of an ASCII letter are in one class, and all
+/// bytes beyond ASCII are in the class of `@`.
+fn byte_classes(bytes: &[u8]) -> u64 {
+    let mut classes = 0;
+    for &byte in bytes {
+        let class = match byte {
+            0..0x40 => byte | 0x20,
+            0x40..0x80 => byte & 0x1f,
+            _ => 0,
+        };
+        classes |= 1 << class;
+    }
+    classes
 }
 
 /// Folds a text to lower case, and unifies letters that have several forms.
@@ -88,6 +117,15 @@ mod tests {
             ("don't", "Don’t"),
         ] {
             assert!(finds(one, other) && finds(other, one), "{one} {other}");
+        }
+    }
+
+    #[test]
+    fn each_character_is_found_by_what_it_folds_to() {
+        // Only a character with another case is folded, beside the apostrophe.
+        for c in (char::MIN..=char::MAX).filter(|c| c.to_lowercase().ne([*c]) || "ßςı’".contains(*c)) {
+            let text = c.to_string();
+            assert!(Words::phrase(&text).are_in(text.as_bytes()), "{c}");
         }
     }
 
