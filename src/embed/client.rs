@@ -60,7 +60,7 @@ impl RoomClient {
     pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
         let RoomClient { node, room } = self.clone();
         let wants_retained = false;
-        Box::pin(async move { node.follow(room, start, wants_retained).await })
+        Box::pin(async move { node.follow(room, start, wants_retained, None).await })
     }
 
     /// Returns the next retained messages of `walk`, an iteration over all of them. Without a walk, returns

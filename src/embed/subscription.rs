@@ -148,7 +148,7 @@ impl Subscription {
         let (start, retained) = start.into_engine_start();
         let retained = if pattern.is_some() { retained } else { None };
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let cursor = client.follow(room, start, retained.is_some()).await?;
+        let cursor = client.follow(room, start, retained.is_some(), pattern.clone()).await?;
         Ok(Subscription { node, fetch: None, events, pattern, saved: SavedCursor { cursor, retained } })
     }
 

@@ -132,6 +132,8 @@ mod strangers;
 #[cfg(feature = "autonat")]
 mod streams;
 #[cfg(feature = "default")]
+mod subjects;
+#[cfg(feature = "default")]
 mod subnets;
 mod tidy;
 #[cfg(all(feature = "autonat", feature = "control", feature = "private", feature = "transfers"))]

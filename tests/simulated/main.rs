@@ -32,6 +32,7 @@ mod seeing;
 mod separated_owners;
 mod simulation;
 mod slow_members;
+mod subjects;
 mod suspension;
 mod topology;
 mod upgrades;

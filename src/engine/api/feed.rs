@@ -18,7 +18,9 @@
 //!
 //! A position whose `time` is the default was set without reading a message: see [`Feed::leave_out`].
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
+
+use libp2p::PeerId;
 
 use super::{
     Event,
@@ -32,7 +34,7 @@ use super::{
 use crate::base::{
     features,
     model::{
-        Room, Timestamp,
+        Pattern, Room, Timestamp,
         batch::{Appended, Batch, Origin},
         cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
         dating::Steady,
@@ -227,7 +229,16 @@ impl Feed {
         self.follower.as_ref().map(|follower| &follower.start_point)
     }
 
+    /// Returns the pattern outside of which the reader needs only the positions of stored messages.
+    pub(crate) fn needed_pattern(&self) -> Option<&Pattern> {
+        self.filter_or_hint().map(SubjectFilter::pattern)
+    }
+
     pub(super) fn filter(&self) -> Option<&SubjectFilter> {
+        self.filter_or_hint().filter(|filter| !filter.is_hint)
+    }
+
+    fn filter_or_hint(&self) -> Option<&SubjectFilter> {
         // Only the clients of the control socket are so many that the node has to filter for them.
         if features::CONTROL.is_built { self.follower.as_ref()?.filter.as_ref() } else { None }
     }
@@ -486,6 +497,38 @@ impl Feed {
         }
         self.record_rejected(delivery, self.cursor.step_to(end, false), batch.messages, queue);
         self.cursor.advance(end, delivery.now);
+        true
+    }
+
+    /// Moves the bookmark and the cursor past stored messages outside of [`Self::needed_pattern`], without their
+    /// envelope. `end` is the position after them. Returns `false`, and changes nothing, unless they were read
+    /// already or directly continue the author's latest run, since only then no gap or pause can precede them.
+    pub(crate) fn pass_unread(
+        &mut self,
+        author: &PeerId,
+        end: Position,
+        offsets: Range<u64>,
+        now: Timestamp,
+        queue: &mut Queue,
+    ) -> bool {
+        let Some((filter, start_point)) = self.filter_or_hint().zip(self.start_point()) else { return false };
+        if !self.has_begun_run(end) || self.cursor.skipped.find(end).is_some() {
+            return false;
+        }
+        if self.next_number_in(end) < Some(end.next.number) {
+            let messages = (offsets.end - offsets.start) as u32;
+            if self.cursor.latest(end.author).is_none_or(|read| read.next != end.next.before(messages)) {
+                return false;
+            }
+            let end = Position { mark: Mark { log: start_point.mark().log, offset: offsets.end }, ..end };
+            if filter.is_resumable {
+                let is_late = false;
+                let step = self.cursor.step_to(end, is_late);
+                queue.record_progress(Rejected { room: &self.room, author, step, messages, bytes: 0 }, now);
+            }
+            self.cursor.advance(end, now);
+        }
+        self.bookmark = Some(offsets.end);
         true
     }
 

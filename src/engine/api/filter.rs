@@ -34,6 +34,9 @@ pub(crate) struct SubjectFilter {
     has_wildcard: bool,
     /// Whether the reader keeps a cursor, and so needs the positions of rejected messages.
     pub(super) is_resumable: bool,
+    /// Whether the reader also gets other messages, except the stored ones that the node need not read then. So
+    /// its cursor passes each new message at once.
+    pub(crate) is_hint: bool,
 }
 
 /// How many messages of a batch pass a filter.
@@ -47,7 +50,17 @@ pub(super) enum Coverage {
 
 impl SubjectFilter {
     pub(crate) fn new(pattern: Pattern, is_resumable: bool) -> Self {
-        SubjectFilter { has_wildcard: pattern.as_str().contains(['+', '#']), pattern, is_resumable }
+        SubjectFilter {
+            has_wildcard: pattern.as_str().contains(['+', '#']),
+            pattern,
+            is_resumable,
+            is_hint: false,
+        }
+    }
+
+    /// Creates a filter that [is a hint](Self::is_hint).
+    pub(crate) fn hint(pattern: Pattern) -> Self {
+        SubjectFilter { is_hint: true, ..SubjectFilter::new(pattern, true) }
     }
 
     pub(crate) fn pattern(&self) -> &Pattern {

@@ -3,7 +3,7 @@
 //! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
 //! user input is parsed into such a request, so the node checks no permissions for them.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_channel::Receiver;
 use futures::channel::oneshot;
@@ -13,7 +13,7 @@ use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
     duplex::Duplex,
-    log_page::LogPage,
+    log_page::{LogPage, LogRequest},
     mail::Direct,
     payload::PayloadCommand,
     reply,
@@ -52,7 +52,7 @@ pub(crate) enum InternalRequest {
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
     /// Returns the retained payloads for these hashes of subjects.
     Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
-    LogPage(Room, Range<u64>, Responder<LogPage>),
+    LogPage(Room, Box<LogRequest>, Responder<LogPage>),
     Ready(Responder<()>),
     Board(Box<BoardRequest>),
 }
@@ -182,8 +182,8 @@ impl Handle {
     }
 
     /// Reads the beginning of a range of a room's log again, for a session of the MQTT server that is behind.
-    pub(crate) async fn log_page(&self, room: Room, offsets: Range<u64>) -> Result<LogPage, Refusal> {
-        self.call(|responder| InternalRequest::LogPage(room, offsets, responder)).await
+    pub(crate) async fn log_page(&self, room: Room, request: LogRequest) -> Result<LogPage, Refusal> {
+        self.call(|responder| InternalRequest::LogPage(room, request.into(), responder)).await
     }
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.

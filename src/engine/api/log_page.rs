@@ -3,6 +3,15 @@
 use std::ops::Range;
 
 use super::WholeEnvelope;
+use crate::base::model::Pattern;
+
+/// The argument of [`Handle::log_page`](super::Handle::log_page).
+#[derive(Debug)]
+pub(crate) struct LogRequest {
+    pub(crate) offsets: Range<u64>,
+    /// If set, the page may omit the messages that match none of these patterns.
+    pub(crate) patterns: Option<Vec<Pattern>>,
+}
 
 /// The result of [`Handle::log_page`](super::Handle::log_page).
 #[derive(Debug)]

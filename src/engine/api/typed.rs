@@ -9,14 +9,15 @@ use super::{
     Answer, Command, ContactCommand, Diagnosis, Direct, Earlier, FileCommand, Handle, Holder, MailCommand,
     OutboxMessage, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer, TunnelCommand,
     UploadDetails, WhoAmI,
+    filter::SubjectFilter,
     internal::InternalRequest,
     payload::{LargePayload, PayloadCommand},
     roster::{RosterAnswer, RosterCommand, if_private},
     search::Search,
 };
 use crate::base::model::{
-    Content, Invitation, Message, Nick, PeerName, Role, Room, cursor::Cursor, invitation::terms::Terms,
-    roster_name::RosterName,
+    Content, Invitation, Message, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
+    invitation::terms::Terms, roster_name::RosterName,
 };
 
 /// A room that the node has joined.
@@ -124,15 +125,18 @@ impl Handle {
     }
 
     /// Sends [`Command::Follow`]. Returns the cursor from which the events continue. With `wants_retained`,
-    /// the client also gets the retained messages from before `start`.
+    /// the client also gets the retained messages from before `start`. The node may omit stored messages outside of
+    /// `hint`.
     pub(crate) async fn follow(
         &self,
         room: Room,
         start: Start,
         wants_retained: bool,
+        hint: Option<Pattern>,
     ) -> Result<Cursor, Refusal> {
+        let filter = hint.map(SubjectFilter::hint);
         let command =
-            Command::Follow { room: Some(room), start, wants_retained, joins_batches: false, filter: None };
+            Command::Follow { room: Some(room), start, wants_retained, joins_batches: false, filter };
         answer!(self.request(command).await, Answer::Following(_, cursor, _) => cursor)
     }
 

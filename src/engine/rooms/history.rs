@@ -2,8 +2,8 @@
 //! from their neighbours. `RoomLog` and `Recovery` in `rooms/service` use this module.
 //!
 //! - In memory, `log` holds the messages, and `ledger` records which messages of each author have arrived.
-//! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
-//!   files that preceded the database.
+//! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `sieve` lets that
+//!   thread leave out unwanted messages. `disk` reads the files that preceded the database.
 //! - On the network, `service` and `schedule` start an exchange, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream, and `receipt` says
 //!   what the peer has afterwards.
@@ -32,6 +32,7 @@ pub(crate) mod run_order;
 pub(crate) mod runs;
 pub(crate) mod schedule;
 pub(crate) mod service;
+pub(crate) mod sieve;
 pub(super) mod sweep;
 pub(crate) mod sync;
 pub(crate) mod version;

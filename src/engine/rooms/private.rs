@@ -34,6 +34,7 @@ pub(crate) mod sealed;
 mod service;
 mod sightings;
 mod stored;
+mod stored_keys;
 
 pub use self::{
     access::{Access, Change, Source},
@@ -46,6 +47,7 @@ pub(crate) use self::{
     expiries::ClockReading,
     ownership::OwnershipChange,
     stored::{is_damaged, left_rooms},
+    stored_keys::StoredKeys,
 };
 pub(crate) use self::{
     access::{Denied, Opened, Update},

@@ -14,6 +14,7 @@
 pub(super) mod bridge;
 mod bridged_message;
 mod clocks;
+mod codec;
 mod commands;
 mod confirmations;
 mod intake;
@@ -462,6 +463,7 @@ impl Rooms {
             self.on_restored(&room, restored, cx);
         }
         self.shared.log.poll_store(&self.shared.clocks, cx);
+        self.shared.log.poll_index(self.shared.membership.privacy());
         if let Some(room) = self.shared.membership.broker_room() {
             self.shared.membership.event_bus().set_broker_storage(self.shared.log.broker_storage(room));
         }

@@ -204,12 +204,13 @@ impl Subscriber {
 
     /// Lets the node filter the messages.
     ///
-    /// With a cursor file, the client gets all messages. The file then has the position of each one, so a
+    /// With a cursor file, the pattern is only a hint. The file then has the position of each new message, so a
     /// later run is not told of a gap when messages of other subjects have expired.
     fn with_filter(&self, follow: Object) -> Object {
         match &self.pattern {
             Some(pattern) if self.file.is_none() => follow.show("filter", pattern).flag("resume", false),
-            _ => follow,
+            Some(pattern) => follow.show("hint", pattern),
+            None => follow,
         }
     }
 

@@ -122,15 +122,18 @@ impl Fields {
         Cursor::of_client(cursor).map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
     }
 
-    /// Returns the filter of `follow`. With `"resume":false`, the client keeps no cursor.
+    /// Returns the filter or the hint of `follow`. With `"resume":false`, the client keeps no cursor.
     pub(in crate::app::frontend) fn filter(&self) -> Result<Option<SubjectFilter>, BadLine> {
         // A build without the control socket ignores the field.
         if !features::CONTROL.is_built {
             return Ok(None);
         }
         let is_resumable = self.flag_if_any("resume")?.unwrap_or(true);
-        let Some(pattern) = self.optional("filter")? else { return Ok(None) };
-        Ok(Some(SubjectFilter::new(value("filter", pattern)?, is_resumable)))
+        if let Some(pattern) = self.optional("filter")? {
+            return Ok(Some(SubjectFilter::new(value("filter", pattern)?, is_resumable)));
+        }
+        let Some(pattern) = self.optional("hint")? else { return Ok(None) };
+        Ok(Some(SubjectFilter::hint(value("hint", pattern)?)))
     }
 
     /// Returns the role that an invitation is to give its holder.

@@ -252,9 +252,9 @@ impl RoomLink {
             if self.phase != Phase::Send || broker.room_state != RoomState::Open {
                 return;
             }
-            let Some(offsets) = broker.next_log_request() else { return };
+            let Some(request) = broker.next_log_request() else { return };
             let client = self.page_client.clone();
-            let request = async move { client.handle().log_page(client.room.clone(), offsets).await };
+            let request = async move { client.handle().log_page(client.room.clone(), request).await };
             self.page_request = Some(Box::pin(request));
         }
     }

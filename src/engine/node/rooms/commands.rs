@@ -230,8 +230,8 @@ impl RoomServices {
             InternalRequest::Payloads(room, subjects, responder) if features::MQTT.is_built => {
                 self.rooms.payloads(&room, subjects, responder)
             }
-            InternalRequest::LogPage(room, offsets, responder) if features::MQTT.is_built => {
-                self.rooms.log_page(&room, offsets, responder)
+            InternalRequest::LogPage(room, request, responder) if features::MQTT.is_built => {
+                self.rooms.log_page(&room, *request, responder)
             }
             InternalRequest::Ready(responder) => {
                 let bootstraps = &node.connections.bootstraps;

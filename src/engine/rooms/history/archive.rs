@@ -19,6 +19,7 @@ use std::{
     collections::VecDeque,
     io, mem,
     path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -34,6 +35,7 @@ use super::{
     limits,
     query::{Found, Query},
     record::{ExpiryContext, Extent, Opened, StoredRoom, Write},
+    sieve::{Codec, Shortcuts},
 };
 use crate::base::{
     backoff::Backoff,
@@ -117,6 +119,7 @@ pub(crate) struct Archive<A, W> {
     is_writing: bool,
     /// An unfinished job of expiry, which continues after the next commit.
     unfinished_tidy: Option<ExpiryContext>,
+    indexing: Indexing,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
     /// The results that the caller has yet to fetch with `next_event`.
@@ -128,6 +131,17 @@ pub(crate) struct Archive<A, W> {
     /// The space for queued messages on the disk.
     measurement: Measurement,
     faults: FaultList,
+}
+
+/// The state of the work on the index of subjects. Nothing waits for its commit, since what a crash loses of it
+/// is written again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Indexing {
+    Idle,
+    /// The thread has a job.
+    Running,
+    /// The latest job has lacked space, which the next commit may bring.
+    Stalled,
 }
 
 /// A commit that the thread has been asked for, and has not answered yet.
@@ -213,6 +227,7 @@ impl<A, W> Archive<A, W> {
             has_had_data: false,
             is_writing: true,
             unfinished_tidy: None,
+            indexing: Indexing::Idle,
             askers: VecDeque::new(),
             events: VecDeque::new(),
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
@@ -376,13 +391,28 @@ impl<A, W> Archive<A, W> {
         self.rooms.keys().cloned().collect()
     }
 
-    /// Sends a query, whose result arrives as [`ArchiveEvent::Found`]. A query by offset may skip messages that
-    /// arrived before `since`.
-    pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
-        if self.thread.send(Job::Query(room.clone(), query, since)) {
+    /// Sends a query, whose result arrives as [`ArchiveEvent::Found`].
+    pub(crate) fn ask(&mut self, room: &Room, query: Query, shortcuts: Shortcuts, asker: A) {
+        if self.thread.send(Job::Query(room.clone(), query, shortcuts)) {
             self.askers.push_back(asker);
         } else {
             self.events.push_back(ArchiveEvent::Found(asker, None));
+        }
+    }
+
+    /// Starts the next step of indexing, if a room needs one and `codec_of` returns its codec.
+    pub(crate) fn index(&mut self, codec_of: &dyn Fn(&Room) -> Option<Arc<dyn Codec>>) {
+        if self.indexing != Indexing::Idle || self.has_failed() {
+            return;
+        }
+        for (room, extent) in &self.extents {
+            if extent.needs_indexing
+                && let Some(codec) = codec_of(room)
+                && self.thread.send(Job::Index(room.clone(), codec))
+            {
+                self.indexing = Indexing::Running;
+                return;
+            }
         }
     }
 
@@ -579,6 +609,11 @@ impl<A, W> Archive<A, W> {
             Outcome::Written(bytes) => self.unwritten_bytes -= bytes,
             Outcome::Committed => self.on_committed(),
             Outcome::Measured => {}
+            Outcome::Indexed { has_space: true } => {
+                self.indexing = Indexing::Idle;
+                self.schedule_commit(now + self.commit_delay());
+            }
+            Outcome::Indexed { has_space: false } => self.indexing = Indexing::Stalled,
             Outcome::Found(found) => {
                 if let Some(asker) = self.askers.pop_front() {
                     self.events.push_back(ArchiveEvent::Found(asker, found));
@@ -595,6 +630,9 @@ impl<A, W> Archive<A, W> {
     fn on_committed(&mut self) {
         let Some(RunningCommit { steady, waiters }) = self.running_commit.take() else { return };
         self.committed_until = steady;
+        if self.indexing == Indexing::Stalled {
+            self.indexing = Indexing::Idle;
+        }
         self.events.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
             writes.is_ledger_id_committed = writes.is_ledger_id_committing;
@@ -675,7 +713,7 @@ mod tests {
         }
         archive.flush(&room, None);
         for _ in 0..2 {
-            archive.ask(&room, Query::FromOffset(0), 0, ());
+            archive.ask(&room, Query::FromOffset(0), Shortcuts::NONE, ());
             archive.wait((), now);
             assert!(!resume(&mut archive) && !archive.is_behind());
             assert!(matches!(archive.next_event(), Some(ArchiveEvent::Found((), None))));

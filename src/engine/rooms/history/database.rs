@@ -25,8 +25,10 @@ mod rows;
 mod runs;
 mod scrubbing;
 mod shortening;
+mod sieving;
 mod space;
 mod sql;
+mod subjects;
 mod values;
 mod wal;
 mod walk;
@@ -50,6 +52,7 @@ pub(crate) use self::{checking::is_sound, shortening::check_keep};
 use super::{
     query::{Found, Query},
     record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
+    sieve::Sieve,
 };
 use crate::base::{
     faults::FaultList,
@@ -206,8 +209,14 @@ impl Database {
     }
 
     /// Answers a query. It sees all writes, whether they are committed or not.
-    pub(crate) fn query(&mut self, room: &Room, query: &Query) -> io::Result<Found> {
-        self.read(|view, cutoffs| view.query(room, query, cutoffs))
+    /// It may leave out what `sieve` does not want.
+    pub(crate) fn sieved_query(
+        &mut self,
+        room: &Room,
+        query: &Query,
+        sieve: Option<&Sieve>,
+    ) -> io::Result<Found> {
+        self.read(|view, cutoffs| view.query(room, query, sieve, cutoffs))
     }
 
     /// Removes a limited number of rows that have expired, belong to a forgotten room or a denied author, or

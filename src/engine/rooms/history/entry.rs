@@ -53,6 +53,9 @@ pub(crate) struct Entry {
     pub(crate) lead: u32,
     /// Whether the message only refers to its payload, which is so large that members fetch it separately.
     pub(crate) is_large: bool,
+    /// Whether the entry stands for a stored message that a [`Sieve`](super::sieve::Sieve) has ruled out. A stub
+    /// has only the author, the timestamp, the numbers, the offset, and an upper bound of `arrived`.
+    pub(crate) is_stub: bool,
     /// How often the message has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
     /// When the author wrote the message, in this node's steady time.
@@ -94,18 +97,28 @@ pub enum Class {
 impl Entry {
     /// Creates an entry with one unnumbered message.
     pub(crate) fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
+        Entry { id, subject, data, ..Entry::blank(author_of(author) | class as Author, time) }
+    }
+
+    /// Creates a [stub](Self::is_stub) without numbers.
+    pub(super) fn stub(author: Author, time: Timestamp, offset: u64) -> Self {
+        Entry { is_stub: true, offset: Some((offset, Origin::Earlier)), ..Entry::blank(author, time) }
+    }
+
+    fn blank(author: Author, time: Timestamp) -> Self {
         Entry {
             time,
-            id,
-            author: author_of(author) | class as Author,
-            subject,
+            id: MessageId::default(),
+            author,
+            subject: 0,
             version: Version::of(time, Version::default()),
-            data,
+            data: None,
             shed_bytes: 0,
             place: SequenceNumber::default(),
             messages: 1,
             lead: 0,
             is_large: false,
+            is_stub: false,
             revision: 0,
             said: Dating::default(),
             arrived: 0,

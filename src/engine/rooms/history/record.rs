@@ -108,6 +108,8 @@ pub(crate) struct Extent {
     pub(crate) dropped_queued_messages: u64,
     /// See [`Write::LacksValues`].
     pub(crate) lacks_values: bool,
+    /// Whether enough messages have arrived to extend the index of subjects.
+    pub(crate) needs_indexing: bool,
 }
 
 impl Extent {

@@ -27,7 +27,7 @@ use self::forks::Fork;
 pub(crate) use self::{amendment::Amendment, forks::Hold};
 pub(super) use self::{forks::NoticeBundle, keeper_list::SignedKeeperList};
 use super::{
-    Admission, FrameError,
+    Admission, FrameError, StoredKeys,
     boxes::BoxContent,
     epoch::{Epoch, topic_of},
     expiries::Expiries,
@@ -530,6 +530,11 @@ impl Access {
         }
         let epoch = epoch.ok_or(FrameError::Unknown)?;
         open_frame(epoch, epoch.verify(frame)?)
+    }
+
+    /// Returns a copy of the keys that open stored frames, or `None` at a keeper.
+    pub(super) fn stored_keys(&self) -> Option<StoredKeys> {
+        Some(StoredKeys::new(&self.member_view()?.ring))
     }
 
     /// Verifies that a member made a frame, which needs no secret.

@@ -1,14 +1,15 @@
 //! The keys of one epoch of a private room: the period until the removal of a member changes the room's
 //! secret. That secret yields the gossip topic, and the keys that encrypt and sign frames.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use libp2p::{PeerId, identity::Keypair};
+use ring::aead::Aad;
 use zeroize::Zeroizing;
 
 use super::{
     frame::{Frame, FrameError, SALT_BYTES, UnsignedFrame, epoch_of},
-    keys::{Derivation, KeyBytes, decrypt, encrypt, public, random},
+    keys::{Derivation, KeyBytes, decrypt, encrypt, nonce, public, random},
 };
 use crate::{
     base::{
@@ -23,7 +24,7 @@ use crate::{
 pub(super) struct Epoch {
     secret: Zeroizing<KeyBytes>,
     /// Derives further keys from the secret.
-    keys: Derivation,
+    keys: Arc<Derivation>,
     signer: Keypair,
     topic: Room,
     /// The value of the field `epoch` in this epoch's frames. It is cached, since a search compares each
@@ -37,7 +38,7 @@ impl Epoch {
     /// # Errors
     /// The derived bytes are no valid key, which does not happen with a random secret.
     pub(super) fn new(secret: &KeyBytes) -> Result<Self, FrameError> {
-        let keys = Derivation::new(b"warren-epoch", secret);
+        let keys = Arc::new(Derivation::new(b"warren-epoch", secret));
         let signer = keys.signer()?;
         let topic = topic_of(&public(&signer)?)?;
         Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, key_id: epoch_of(&topic), topic })
@@ -117,11 +118,14 @@ impl Epoch {
     /// # Errors
     /// A member has built the frame incorrectly.
     pub(super) fn open(&self, frame: Frame) -> Result<Vec<u8>, FrameError> {
-        let key = self.keys.cipher(b"frame", &frame_info(frame.time(), frame.salt()))?;
-        let padded = decrypt(&key, frame.into_sealed())?;
-        let (length, rest) = padded.split_first_chunk().ok_or(FrameError::Sealed)?;
-        let message = rest.get(..u16::from_be_bytes(*length).into()).ok_or(FrameError::Sealed)?;
-        Ok(message.to_vec())
+        let time = frame.time();
+        let (salt, mut sealed) = frame.into_salt_and_sealed();
+        Ok(open_in_place(&self.keys, time, &salt, &mut sealed)?.to_vec())
+    }
+
+    /// Returns the epoch's ID and keys for another thread.
+    pub(super) fn share_keys(&self) -> (u32, Arc<Derivation>) {
+        (self.key_id, self.keys.clone())
     }
 
     /// Encrypts the room's list of members and invitations for a notice. `sender` is the notice's one-time
@@ -142,6 +146,19 @@ impl Epoch {
     pub(super) fn open_secrets(&self, salt: &[u8], sealed: &[u8]) -> Result<Vec<u8>, FrameError> {
         decrypt(&self.keys.cipher(b"secrets", salt)?, sealed.to_vec())
     }
+}
+
+/// Decrypts the field `sealed` of a frame in place, with the keys of its epoch. Returns the message in it.
+pub(super) fn open_in_place<'a>(
+    keys: &Derivation,
+    time: Timestamp,
+    salt: &[u8],
+    sealed: &'a mut [u8],
+) -> Result<&'a [u8], FrameError> {
+    let key = keys.cipher(b"frame", &frame_info(time, salt))?;
+    let padded = key.open_in_place(nonce(), Aad::empty(), sealed).map_err(|_| FrameError::Sealed)?;
+    let (length, rest) = padded.split_first_chunk().ok_or(FrameError::Sealed)?;
+    rest.get(..u16::from_be_bytes(*length).into()).ok_or(FrameError::Sealed)
 }
 
 /// Returns the topic whose frames a public key verifies.

@@ -23,6 +23,7 @@ use crate::{
         base64,
         derivation::UnusableKey,
         model::{Room, Timestamp},
+        protobuf::{Fields, Value},
     },
     engine::rooms::{envelope::OpenError, limits, weak_key},
 };
@@ -187,8 +188,8 @@ impl Frame {
         &self.0.signature
     }
 
-    pub(super) fn into_sealed(self) -> Vec<u8> {
-        self.0.sealed
+    pub(super) fn into_salt_and_sealed(self) -> (Vec<u8>, Vec<u8>) {
+        (self.0.salt, self.0.sealed)
     }
 }
 
@@ -202,6 +203,31 @@ struct WireEpoch {
 /// Returns the field `epoch` of an encoded frame, without copying the rest.
 pub(super) fn claimed_epoch(data: &[u8]) -> Option<u32> {
     Some(WireEpoch::decode(data).ok()?.epoch)
+}
+
+/// The fields of a stored frame that decrypt it, borrowed from the frame's data.
+pub(super) struct StoredFrame<'a> {
+    pub(super) time: Timestamp,
+    pub(super) salt: &'a [u8],
+    pub(super) sealed: &'a [u8],
+    pub(super) epoch: u32,
+}
+
+impl<'a> StoredFrame<'a> {
+    /// Finds the fields, in the order of the one valid encoding. [`Frame::read`] has checked that encoding
+    /// before the frame was stored, and takes longer than the decryption.
+    pub(super) fn read(data: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields(data);
+        let mut next = |wanted| match fields.next()? {
+            (tag, Value::Bytes(bytes)) if tag == wanted => Some(bytes),
+            _ => None,
+        };
+        let time = Timestamp::from_bits(u64::from_le_bytes(next(1)?.try_into().ok()?));
+        let salt = next(2)?;
+        let sealed = next(3)?;
+        let _signature = next(4)?;
+        Some(StoredFrame { time, salt, sealed, epoch: u32::from_le_bytes(next(5)?.try_into().ok()?) })
+    }
 }
 
 /// Decodes the public key that a topic consists of.

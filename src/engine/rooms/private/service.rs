@@ -34,7 +34,7 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source,
+    Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source, StoredKeys,
     access::seconds,
     known::{ClosedRoom, KnownRoom, OwnerWait, RoomStatus},
     known_rooms::KnownRooms,
@@ -175,6 +175,11 @@ impl PrivateRooms {
         // A node that is no longer a member can still read what it has stored.
         let access = if source == Source::Memory { known.last_access() } else { known.access() };
         Ok(access.ok_or(OpenError::Unreadable)?.read(Frame::read(data)?, source)?)
+    }
+
+    /// Returns a copy of the keys with which [`Self::read`] opens stored messages.
+    pub(crate) fn stored_keys(&self, room: &Room) -> Option<StoredKeys> {
+        self.known(room)?.last_access()?.stored_keys()
     }
 
     /// Decrypts a message under a key that a neighbour has lent. See [`Access::read_borrowed`].

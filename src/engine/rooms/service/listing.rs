@@ -20,6 +20,7 @@ use crate::{
         rooms::history::{
             History, limits,
             query::{Found, Query},
+            sieve::Wanted,
         },
     },
 };
@@ -106,7 +107,7 @@ async fn list(task: Task, mut listing: Listing, max_retained_bytes: usize) -> Re
             with_envelopes(&task, move |room: &Room, history: &History| history.retained_page(room, before))
                 .await?
         } else {
-            task.query(listing.query()).await
+            task.query_for(listing.query(), listing.wanted_subjects()).await
         };
         listing = task.with(move |room, rooms| listing.with_entries(room, &found, &rooms.shared)).await;
     }
@@ -207,6 +208,11 @@ impl Listing {
         self.counted_messages += usize::from(is_counted);
         self.messages.push(message);
         true
+    }
+
+    fn wanted_subjects(&self) -> Option<Wanted> {
+        let Earlier::Data(pattern) = &self.wanted else { return None };
+        Some(Wanted::Subjects { patterns: vec![pattern.clone()], has_attachments: self.has_attachments })
     }
 
     fn query(&self) -> Query {

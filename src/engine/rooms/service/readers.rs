@@ -101,7 +101,7 @@ impl Rooms {
             walk.begin(shared.log.history().serial);
         }
         let is_from_other_log = start_point.is_from_other_log;
-        let pattern = filter.as_ref().map(|filter| filter.pattern().clone());
+        let pattern = filter.as_ref().filter(|filter| !filter.is_hint).map(|filter| filter.pattern().clone());
         let mut feed =
             Feed::follow(room.clone(), start_point, filter, walk, state.order.ledger.counts.length);
         if shared.membership.leaf(&room).is_some() {

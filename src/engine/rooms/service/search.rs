@@ -1,5 +1,6 @@
 //! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
+//! Instead, the database's thread leaves out most messages that lack the words.
 
 use super::{Rooms, presentation::messages_of, shared::Shared};
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
             history::{
                 Entry,
                 query::{Found, Query},
+                sieve::Wanted,
             },
             private::Source,
         },
@@ -36,8 +38,11 @@ impl Rooms {
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
         search.room = Some(room.clone());
-        let before = search.next.unwrap_or(Bookmark::before(0)).before;
-        shared.log.query(&room, Query::Page { before, only_chat: true }, move |room, found, rooms| {
+        let Bookmark { before, messages } = search.next.unwrap_or(Bookmark::before(0));
+        // `messages` refers to the page's first entry, so the disk must not leave that out.
+        let wanted = (messages == 0 && !search.words.is_empty()).then(|| Wanted::Words(search.words.clone()));
+        let shortcuts = shared.shortcuts(&room, wanted);
+        let on_found = move |room: &Room, found: Found, rooms: &mut Rooms| {
             // The user would mistake the hits in memory for those of the whole history.
             if found.is_disk_unreadable {
                 let why = "the history on disk cannot be read; 'warren status' says what to do";
@@ -45,7 +50,8 @@ impl Rooms {
             }
             search.next = scan_page(room, &mut search, &found, &rooms.shared);
             reply(&answer, Ok(Answer::Search(search)));
-        });
+        };
+        shared.log.query_with(&room, Query::Page { before, only_chat: true }, shortcuts, Box::new(on_found));
         self.route_answers();
     }
 }

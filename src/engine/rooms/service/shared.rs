@@ -8,16 +8,20 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Context, clocks::Clocks, membership::Membership, room_log::RoomLog};
+use super::{Context, clocks::Clocks, codec::codec_of, membership::Membership, room_log::RoomLog};
 use crate::{
     base::{
-        logs,
-        model::{Room, batch::Batch, leaf},
+        features, logs,
+        model::{Room, batch::Batch, dating::Steady, leaf},
     },
     engine::{
         api::{Earlier, Refusal},
         rooms::{
-            history::{Class, Entry, Exchanges, Key, service::delay},
+            history::{
+                Class, Entry, Exchanges, Key,
+                service::delay,
+                sieve::{Shortcuts, Sieve, Wanted},
+            },
             replay::Echoes,
         },
     },
@@ -38,6 +42,19 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Returns the shortcuts for a query whose reader needs only the `wanted` entries.
+    pub(super) fn shortcuts(&self, room: &Room, wanted: Option<Wanted>) -> Shortcuts {
+        let mut sieve = None;
+        // A disk that has failed may lack the edit by which a message is wanted.
+        if features::HISTORY.is_built
+            && let Some(wanted) = wanted
+            && self.log.has_working_disk()
+        {
+            sieve = codec_of(room, self.membership.privacy()).map(|codec| Sieve { codec, wanted });
+        }
+        Shortcuts { since: Steady::MIN, sieve }
+    }
+
     /// Gives a valid batch to the ordering stage, and acknowledges it. `is_new` is set if this node has not
     /// had the batch before.
     pub(super) fn push_batch(&mut self, room: &Room, batch: Batch, is_new: bool, cx: &mut Context<'_>) {

@@ -18,7 +18,10 @@ use crate::{
     base::{features, model::Room, mutex::Mutex},
     engine::{
         api::{Answer, AnswerSender, Refusal, reply},
-        rooms::history::query::{Found, Query},
+        rooms::history::{
+            query::{Found, Query},
+            sieve::Wanted,
+        },
     },
 };
 
@@ -72,8 +75,16 @@ where
 impl Task {
     /// Queries the room's log. With a disk, the node handles other events meanwhile.
     pub(super) async fn query(&self, query: Query) -> Found {
+        self.query_for(query, None).await
+    }
+
+    /// Like [`Self::query`], but the disk may leave out the entries that are not `wanted`.
+    pub(super) async fn query_for(&self, query: Query, wanted: Option<Wanted>) -> Found {
         self.suspend(|task, room, rooms| {
-            rooms.shared.log.query(room, query, |_, found, rooms| task.resume(found, &mut rooms.shared));
+            let shortcuts = rooms.shared.shortcuts(room, wanted);
+            let on_found =
+                Box::new(|_: &Room, found, rooms: &mut Rooms| task.resume(found, &mut rooms.shared));
+            rooms.shared.log.query_with(room, query, shortcuts, on_found);
         })
         .await
     }

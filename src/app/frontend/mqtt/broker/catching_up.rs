@@ -15,8 +15,11 @@ use crate::{
             subscriptions::SYSTEM,
         },
     },
-    base::model::{cursor::Mark, leaf},
-    engine::api::{WholeEnvelope, log_page::LogPage},
+    base::model::{Pattern, cursor::Mark, leaf},
+    engine::api::{
+        WholeEnvelope,
+        log_page::{LogPage, LogRequest},
+    },
 };
 
 /// Size of a queue beyond which messages are deferred. The rest of the queue is reserved for messages that
@@ -29,6 +32,10 @@ const REFILL_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 4 * 3;
 /// The next page is read when a queue has shrunk to a third of its refill limit, so that the client need not
 /// wait for the page.
 const REFILL_THRESHOLD_DIVISOR: usize = 3;
+
+/// Maximum number of subscriptions by which the node selects a session's messages. It tries each of them on
+/// each subject, so with more it is faster to read all messages.
+const MAX_PATTERNS: usize = 64;
 
 /// Where the node keeps the messages of the room.
 #[derive(Clone, Copy, Default)]
@@ -57,6 +64,8 @@ pub(super) struct LogReading {
     current_offsets: Range<u64>,
     /// The slot of the session for which the latest page was read.
     refilled_slot: usize,
+    /// The patterns with which that page was requested.
+    patterns: Option<Vec<Pattern>>,
 }
 
 impl LogReading {
@@ -182,8 +191,8 @@ impl Broker {
         }
     }
 
-    /// Returns the offsets to read for a connected session whose queue runs low. Sessions take turns.
-    pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<Range<u64>> {
+    /// Returns what to read for a connected session whose queue runs low. Sessions take turns.
+    pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<LogRequest> {
         let is_catching_up = |session: &Session| session.is_connected() && session.queue.deferred.is_behind();
         if self.stopping.is_some() || !self.sessions.iter().any(is_catching_up) {
             return None;
@@ -195,7 +204,18 @@ impl Broker {
             is_catching_up(&self.sessions[*slot]) && self.sessions[*slot].queue.bytes <= refill_threshold
         })?;
         self.log.refilled_slot = slot;
-        self.sessions[slot].queue.deferred.begin_reading()
+        self.log.patterns = self.patterns_of(&self.sessions[slot]);
+        let offsets = self.sessions[slot].queue.deferred.begin_reading()?;
+        Some(LogRequest { offsets, patterns: self.log.patterns.clone() })
+    }
+
+    /// Returns patterns that match all subjects of a session, or `None` if the node should not select by them.
+    fn patterns_of(&self, session: &Session) -> Option<Vec<Pattern>> {
+        // At a site, topics differ from subjects.
+        if self.site().is_some() || session.subscriptions.iter().nth(MAX_PATTERNS).is_some() {
+            return None;
+        }
+        Some(session.subscriptions.iter().map(|subscription| subscription.filter.clone()).collect())
     }
 
     /// Returns the size in bytes up to which a queue is refilled from the log.
@@ -212,7 +232,8 @@ impl Broker {
             return;
         };
         let Some((start, end)) = session.queue.deferred.next() else { return };
-        if start.offset != page.offsets.start {
+        // The slot may belong to another session by now, whose messages the page omits.
+        if start.offset != page.offsets.start || self.patterns_of(session) != self.log.patterns {
             return;
         }
         let reached = self.refill(slot, start, end, page);

@@ -2,7 +2,7 @@
 //! and opens the database again after a failure. Jobs run in order, so a query sees every write that was sent
 //! before it.
 
-use std::{io, mem, time::Instant};
+use std::{io, mem, sync::Arc, time::Instant};
 
 use super::{opener::Opener, skew::Skew};
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
         database::Database,
         query::{Found, Query},
         record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
+        sieve::{Codec, Shortcuts},
     },
 };
 
@@ -25,15 +26,18 @@ pub(super) enum Job {
     Write(Room, Vec<Write>, usize),
     /// Commits the open transaction at this steady time.
     Commit(Steady),
-    /// Runs a query. A query by offset may skip messages that arrived before the given time.
-    Query(Room, Query, Steady),
+    Query(Room, Query, Shortcuts),
+    /// Extends the index of a room's subjects.
+    Index(Room, Arc<dyn Codec>),
     /// Removes some expired messages.
     Tidy(ExpiryContext),
     /// Does nothing, so that the answer has a new [`Answer::queue_space`].
     Measure,
     /// Tries to clear a failure. If that succeeds, the event loop sends again all that was rolled back.
     /// `is_urgent`: a caller is waiting, so the attempt is made even on a full disk.
-    Resume { is_urgent: bool },
+    Resume {
+        is_urgent: bool,
+    },
 }
 
 /// The answer to a job, with the state of the database after that job.
@@ -59,6 +63,10 @@ pub(super) enum Outcome {
     Written(usize),
     Committed,
     Measured,
+    /// `has_space` is `false` if the index could not grow.
+    Indexed {
+        has_space: bool,
+    },
     /// `None` if the query has failed.
     Found(Option<Found>),
     /// `Some` if more may have expired than one job removes. The job should then be repeated.
@@ -136,11 +144,15 @@ impl Worker {
                 self.change(|database| database.commit(skew.convert_time(steady)));
                 Outcome::Committed
             }
-            Job::Query(room, mut query, since) => {
+            Job::Index(room, codec) => {
+                let has_space = self.change(|database| database.index(&room, &*codec)) == Some(true);
+                Outcome::Indexed { has_space }
+            }
+            Job::Query(room, mut query, mut shortcuts) => {
                 skew.query_to_database_clock(&mut query);
+                shortcuts.since = skew.convert_time(shortcuts.since);
                 Outcome::Found(
-                    self.query(&room, &query, skew.convert_time(since))
-                        .map(|found| skew.found_to_node_clock(found)),
+                    self.query(&room, &query, &shortcuts).map(|found| skew.found_to_node_clock(found)),
                 )
             }
             Job::Tidy(tidy) => {
@@ -171,15 +183,17 @@ impl Worker {
 
     /// Runs a query. If it fails and opening the database again can help, it is repeated, so that a reader
     /// misses no messages.
-    fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
+    fn query(&mut self, room: &Room, query: &Query, shortcuts: &Shortcuts) -> Option<Found> {
         let database = match &mut self.database {
             Some(database) if self.other_database.is_none() => database,
             // The history counts as empty if no database has been open yet, and otherwise as unreadable.
             _ => return self.closed_database.is_none().then(Found::default),
         };
         let result = match *query {
-            Query::FromOffset(from) if since > Steady::MIN => first_page_since(database, room, from, since),
-            _ => database.query(room, query),
+            Query::FromOffset(from) if shortcuts.since > Steady::MIN => {
+                first_page_since(database, room, from, shortcuts)
+            }
+            _ => database.sieved_query(room, query, shortcuts.sieve.as_ref()),
         };
         let error = match result {
             Ok(found) => return Some(found),
@@ -198,7 +212,7 @@ impl Worker {
             }
             result => result.err().unwrap_or(error).to_string(),
         });
-        self.query(room, query, since)
+        self.query(room, query, shortcuts)
     }
 
     /// Applies a change, and records its error as the failure. After a failure nothing is changed, since it
@@ -256,12 +270,17 @@ impl Worker {
 /// Returns the first page at or after the offset `from` that has a message which arrived at or after `since`,
 /// or else the last page. The steps double, so that a few dozen pages skip years. A step that goes too far is
 /// retried with an eighth of its length, until it is 0.
-fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
+fn first_page_since(
+    database: &mut Database,
+    room: &Room,
+    mut from: u64,
+    Shortcuts { since, sieve }: &Shortcuts,
+) -> io::Result<Found> {
     let mut step = 0;
     loop {
-        let found = database.query(room, &Query::FromOffset(from + step))?;
+        let found = database.sieved_query(room, &Query::FromOffset(from + step), sieve.as_ref())?;
         let is_before_target =
-            found.continues_at.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
+            found.continues_at.is_some() && found.entries.iter().all(|entry| entry.arrived < *since);
         let page_end = found.entries.last().and_then(|last| {
             let (offset, _) = last.offset?;
             Some(offset + u64::from(last.messages))

@@ -11,6 +11,7 @@ use super::{
     limits,
     rows::{DamagedRow, KINDS, RoomId, ShareId, decode_record, encode_record},
     sql::{Sql, value_of},
+    subjects::BLOCK_MESSAGES,
 };
 use crate::{
     base::{
@@ -168,6 +169,9 @@ pub(super) struct Tally {
     /// Whether the node has dropped retained values of the room for lack of space.
     #[prost(bool, tag = "20")]
     pub(super) lacks_values: bool,
+    /// The number of blocks that the index of subjects has passed. See `subjects.rs`.
+    #[prost(int64, tag = "21")]
+    pub(super) indexed_blocks: i64,
 }
 
 /// The number and size of the messages of one class of one author.
@@ -301,8 +305,8 @@ impl Metadata {
         self.rooms.values().any(Tally::has_waiting)
     }
 
-    /// Resets the counts of messages and of empty runs, so that a rebuild can count them again. Returns all
-    /// rooms.
+    /// Resets the counts of messages, of indexed blocks and of empty runs, so that a rebuild can count them
+    /// again. Returns all rooms.
     pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
         self.globals.empty_runs = 0;
         self.is_changed = true;
@@ -313,6 +317,7 @@ impl Metadata {
             tally.share_count = 0;
             tally.recent_shares = Vec::new();
             tally.oldest_ms = None;
+            tally.indexed_blocks = 0;
         }
         rooms
     }
@@ -472,7 +477,13 @@ impl Tally {
             unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()),
             dropped_queued_messages: self.dropped_queued_messages,
             lacks_values: self.lacks_values,
+            needs_indexing: self.has_unindexed_block(),
         }
+    }
+
+    /// Whether the first block that the index of subjects lacks is complete. Arrivals count from 1.
+    pub(super) fn has_unindexed_block(&self) -> bool {
+        self.indexed_blocks < (self.messages_added + 1) / BLOCK_MESSAGES
     }
 
     /// Returns the substitute for `unnumbered_floors` in a record that lacks it: one floor for all authors.

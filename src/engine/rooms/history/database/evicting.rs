@@ -81,7 +81,7 @@ impl Database {
 impl Writer<'_> {
     /// Evicts messages until a row with `data_bytes` bytes fits.
     pub(super) fn make_space(&mut self, data_bytes: usize) -> Result<()> {
-        while !self.space.reserve(&self.sql, data_bytes)? {
+        while !self.space.reserve(&self.sql, data_bytes + self.space.waiting_index_bytes)? {
             // `has_queue`: a room has messages of this node that no other member has. Evicting could lose
             // those, so the database first takes more of the disk if it can.
             if self.metadata.all_rooms().any(|(_, tally)| tally.has_queue)
@@ -94,7 +94,11 @@ impl Writer<'_> {
             let is_below_minimum = self.space.ceiling < self.space.min_file_bytes;
             let max_rows = MAX_EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_below_minimum { false } else { self.evict(max_rows)? };
-            if has_evicted || (self.metadata.has_waiting() && self.space.raise_ceiling_for_accepted()) {
+            // No write fails for the sake of the index.
+            if has_evicted || std::mem::take(&mut self.space.waiting_index_bytes) > 0 {
+                continue;
+            }
+            if self.metadata.has_waiting() && self.space.raise_ceiling_for_accepted() {
                 continue;
             }
             // Only retained values may be left, which are never evicted. They may take some more of the disk.

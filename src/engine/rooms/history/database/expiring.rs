@@ -11,6 +11,7 @@ use super::{
     failure::{Failure, Result},
     rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start},
     sql::numbers_of,
+    subjects::block_of,
 };
 use crate::{
     base::model::dating::{Steady, millis},
@@ -253,6 +254,12 @@ impl Writer<'_> {
             self.metadata.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         let removed_count = runs.len();
+        for in_block in
+            messages[..removed_count].chunk_by(|[one], [other]| block_of(*one) == block_of(*other))
+        {
+            let [seq] = in_block[0];
+            self.prune_block(room, block_of(seq))?;
+        }
         runs.dedup();
         for run in runs {
             self.update_emptied(run)?;

@@ -55,8 +55,12 @@ pub(super) const NAME: &str = "history.db";
 /// SQLite's `application_id`.
 pub(super) const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
 
-/// SQLite's `user_version`.
-pub(super) const VERSION: u64 = 1;
+/// SQLite's `user_version` of a file with an index of subjects. A program that did not know the index would let
+/// it go stale.
+pub(super) const VERSION: u64 = 2;
+
+/// The `user_version` of a file that has only the tables of `schema.sql`.
+const UNINDEXED_VERSION: u64 = 1;
 
 /// The values of `f_type` in statfs(2) for vfat and exFAT.
 const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
@@ -142,7 +146,7 @@ impl File {
             sql.pragma(pragma)?;
         }
         match (sql.pragma("application_id")?, sql.pragma("user_version")?) {
-            (APPLICATION, VERSION) => {}
+            (APPLICATION, UNINDEXED_VERSION | VERSION) => {}
             (APPLICATION, 0) => return Err(Failure::Damaged),
             (APPLICATION, _) => return Err(Failure::NewerVersion),
             // A file is new if it has never had a table, and is no longer than one page.
@@ -168,7 +172,7 @@ impl File {
         sql.pragma("auto_vacuum=INCREMENTAL")?;
         let schema = include_str!("schema.sql");
         sql.batch(&format!(
-            "BEGIN; PRAGMA application_id={APPLICATION}; PRAGMA user_version={VERSION}; {schema} COMMIT"
+            "BEGIN; PRAGMA application_id={APPLICATION}; PRAGMA user_version={UNINDEXED_VERSION}; {schema} COMMIT"
         ))
     }
 

@@ -41,7 +41,7 @@ pub(crate) fn damaged(input: &[u8]) -> bool {
     }
     let read = with_file(file::NAME, &bytes, |dir| {
         let mut database = open(dir)?;
-        let entries = database.query(&parsed("den"), &Query::FromOffset(0))?.entries;
+        let entries = database.sieved_query(&parsed("den"), &Query::FromOffset(0), None)?.entries;
         assert!(entries.iter().all(|entry| entry.data.as_ref().is_none_or(|data| sha256(data) == entry.id)));
         add(&mut database, 8)?;
         database.tidy(&ExpiryContext { steady: YEAR, confirmed_ms: None, joined: Vec::new() })?;

@@ -9,6 +9,7 @@ use std::{
 use super::{
     query::{Found, Query},
     record::{ExpiryContext, Extent, Identify, Import, Opened, Trace, Write},
+    sieve::{Codec, Sieve},
 };
 use crate::base::{
     faults::FaultList,
@@ -84,7 +85,11 @@ impl Database {
         match *self {}
     }
 
-    pub(crate) fn query(&mut self, _: &Room, _: &Query) -> io::Result<Found> {
+    pub(crate) fn index(&mut self, _: &Room, _: &dyn Codec) -> io::Result<bool> {
+        match *self {}
+    }
+
+    pub(crate) fn sieved_query(&mut self, _: &Room, _: &Query, _: Option<&Sieve>) -> io::Result<Found> {
         match *self {}
     }
 

@@ -10,6 +10,8 @@ use super::{
     failure::Result,
     limits,
     rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, timestamp_of_column},
+    sieving::RowSieve,
+    sql::{numbers_of, value_of},
     walk::{Direction, IndexKey, walk},
 };
 use crate::{
@@ -19,6 +21,7 @@ use crate::{
         limits::{QUERY_BYTES, QUERY_ENTRIES},
         query::{Found, Query},
         record::{Opened, StoredRoom},
+        sieve::Sieve,
     },
 };
 
@@ -27,6 +30,16 @@ use crate::{
 ///
 /// A waiting message has no offset yet, because earlier ones are missing.
 const MAX_ENTRIES_AT_START: usize = 4096;
+
+/// Bytes that a sieve reads in vain before it lets a message pass. The next page can continue at that message.
+const MAX_SKIPPED_BYTES: usize = 256 * 1024;
+
+/// Bytes that a message takes in the index `by_time`.
+const INDEX_ROW_BYTES: usize = 64;
+
+/// Skipped bytes count this many times less against a page, since they take no memory and the loop never sees
+/// them. So a page skips up to 1 MiB.
+const SKIPPED_BYTES_DIVISOR: usize = 8;
 
 /// The result of a query while it is being filled.
 struct Page {
@@ -79,11 +92,18 @@ impl View<'_, '_> {
         })
     }
 
-    pub(super) fn query(&self, room: &Room, query: &Query, cutoffs: &mut Cutoffs) -> Result<Found> {
+    pub(super) fn query(
+        &self,
+        room: &Room,
+        query: &Query,
+        sieve: Option<&Sieve>,
+        cutoffs: &mut Cutoffs,
+    ) -> Result<Found> {
         let Some(room) = self.metadata.find(room.as_str()) else { return Ok(Found::default()) };
+        let sieve = sieve.map(|sieve| RowSieve::new(room, sieve));
         match query {
-            Query::FromOffset(from) => self.page_at_offset(room, *from),
-            Query::Page { before, only_chat } => self.page(room, *before, *only_chat),
+            Query::FromOffset(from) => self.page_at_offset(room, *from, sieve.as_ref()),
+            Query::Page { before, only_chat } => self.page(room, *before, *only_chat, sieve.as_ref()),
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
                 let floors = self.metadata.tally(room).floors.clone();
@@ -98,15 +118,26 @@ impl View<'_, '_> {
     }
 
     /// Answers [`Query::FromOffset`].
-    fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
+    fn page_at_offset(&self, room: RoomId, from: u64, sieve: Option<&RowSieve<'_>>) -> Result<Found> {
         let from = signed(from);
         // An entry takes one offset for each message (the column `lines`). If `from` is among them, start at that entry.
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
                     WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
         let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
-        let text = "SELECT * FROM messages INDEXED BY by_turn WHERE room = ? AND turn >= ? ORDER BY turn";
-        self.sql.each(text, &[&room, &first], &mut |row| Ok(page.push(self.entry(room, row))))?;
+        if let Some(sieve) = sieve {
+            let text = "SELECT seq, turn FROM messages INDEXED BY by_turn WHERE room = ? AND turn >= ? ORDER BY turn";
+            self.sql.each(text, &[&room, &first], &mut |row| {
+                let [seq, offset] = numbers_of(row)?;
+                Ok(page.push(match sieve.stub(self, seq, offset as u64)? {
+                    Some(stub) => Some(stub),
+                    None => self.message(room, seq)?,
+                }))
+            })?;
+        } else {
+            let text = "SELECT * FROM messages INDEXED BY by_turn WHERE room = ? AND turn >= ? ORDER BY turn";
+            self.sql.each(text, &[&room, &first], &mut |row| Ok(page.push(self.entry(room, row))))?;
+        }
         Ok(page.found)
     }
 
@@ -120,32 +151,75 @@ impl View<'_, '_> {
         room: RoomId,
         (shown, time, id): (u64, Timestamp, MessageId),
         only_chat: bool,
+        sieve: Option<&RowSieve<'_>>,
     ) -> Result<Found> {
         let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
         let before_by_timestamp = position_in_time_index(before, shown, time);
-        let kinds = self.metadata.tally(room).kinds().filter(|kind| !only_chat || kind & NOT_CHAT == 0);
-        let starts = kinds.map(|kind| {
+        let is_wanted = |kind: &i64| {
+            (!only_chat || kind & NOT_CHAT == 0) && sieve.is_none_or(|sieve| sieve.may_want_kind(*kind))
+        };
+        let starts = self.metadata.tally(room).kinds().filter(is_wanted).map(|kind| {
             let start = if kind & AHEAD == 0 { before_by_timestamp } else { before };
             IndexKey { stretch: kind, ..start }
         });
-        let step = |key: &IndexKey| {
-            if key.stretch & AHEAD == 0 {
-                let next = self.next_of_kind(room, key, Direction::Back)?;
-                return Ok(
-                    next.map(|next| IndexKey { shown: signed(timestamp_of_column(next.time).ms()), ..next })
-                );
-            }
-            // `lead != 0` holds for all messages with `AHEAD`. It is the condition of this partial index.
-            let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
-                        WHERE room = ? AND kind = ? AND lead != 0 AND (shown, time, id) < (?, ?, ?) \
-                        ORDER BY shown DESC, time DESC, id DESC";
-            self.sql.first(text, &[&room, &key.stretch, &key.shown, &key.time, &key.id], |row| key.read(row))
-        };
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
+        let step = |key: &IndexKey| self.previous_candidate(room, key, sieve);
         walk(starts.collect(), Direction::Back, &step, &mut |key| {
-            Ok(page.push(self.message(room, key.seq)?))
+            if !page.push(self.message(room, key.seq)?) {
+                return Ok(false);
+            }
+            // The rows that a sieve has skipped fill the page too, so that the query ends in time.
+            page.bytes_left = page.bytes_left.saturating_sub(key.size as usize / SKIPPED_BYTES_DIVISOR);
+            if key.size > 0 && page.bytes_left == 0 && !page.found.entries.is_empty() {
+                page.found.continues_at = Some(timestamp_of_column(key.time));
+            }
+            Ok(page.found.continues_at.is_none())
         })?;
         Ok(page.found)
+    }
+
+    /// Returns the latest message before `key` in its stretch that the sieve does not rule out, or any message
+    /// after [`MAX_SKIPPED_BYTES`]. Its `size` is the bytes that were read in vain.
+    fn previous_candidate(
+        &self,
+        room: RoomId,
+        key: &IndexKey,
+        sieve: Option<&RowSieve<'_>>,
+    ) -> Result<Option<IndexKey>> {
+        // SQLite reads a message's row only if `?6` is set. `lead != 0` holds for all messages with `AHEAD`. It
+        // is the condition of that partial index.
+        let is_ahead = key.stretch & AHEAD != 0;
+        let text = if is_ahead {
+            "SELECT shown, time, seq, 0, 0, id, CASE WHEN ?6 THEN data END FROM messages INDEXED BY by_shown \
+             WHERE room = ?1 AND kind = ?2 AND lead != 0 AND (shown, time, id) < (?3, ?4, ?5) \
+             ORDER BY shown DESC, time DESC, id DESC"
+        } else {
+            "SELECT 0, time, seq, 0, 0, id, CASE WHEN ?6 THEN data END FROM messages INDEXED BY by_time \
+             WHERE room = ?1 AND kind = ?2 AND (time, id) < (?4, ?5) ORDER BY time DESC, id DESC"
+        };
+        let needs_data = sieve.is_some_and(RowSieve::needs_data);
+        let mut candidate = None;
+        let mut skipped_bytes = 0;
+        self.sql.each(
+            text,
+            &[&room, &key.stretch, &key.shown, &key.time, &key.id, &needs_data],
+            &mut |row| {
+                if let Some(sieve) = sieve
+                    && skipped_bytes < MAX_SKIPPED_BYTES
+                {
+                    let data = row.get_ref(6)?.as_blob().ok();
+                    if sieve.rules_out(self, value_of(row, 2)?, data, &mut skipped_bytes)? {
+                        skipped_bytes += INDEX_ROW_BYTES;
+                        return Ok(true);
+                    }
+                }
+                let next = key.read(row)?;
+                let shown = if is_ahead { next.shown } else { signed(timestamp_of_column(next.time).ms()) };
+                candidate = Some(IndexKey { shown, size: skipped_bytes as i64, ..next });
+                Ok(false)
+            },
+        )?;
+        Ok(candidate)
     }
 
     /// Returns the earliest shown time of a message in the room.
@@ -201,8 +275,10 @@ impl Page {
                 self.found.continues_at = Some(entry.time)
             }
             Some(entry) => {
-                self.entries_left -= 1;
-                self.bytes_left = self.bytes_left.saturating_sub(entry.size());
+                // A stub needs no decoding, so only its memory counts.
+                self.entries_left -= usize::from(!entry.is_stub);
+                let bytes = if entry.is_stub { size_of::<Entry>() } else { entry.size() };
+                self.bytes_left = self.bytes_left.saturating_sub(bytes);
                 self.found.entries.push(entry);
             }
         }

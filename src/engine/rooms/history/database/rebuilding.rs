@@ -239,8 +239,7 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
             writer.metadata.advance_steady_time(entry.arrived);
             if is_message {
                 let tally = writer.metadata.tally_mut(room);
-                // The low bits of `seq` count the arrivals.
-                tally.messages_added = tally.messages_added.max(seq % rows::lane_start(0, 1));
+                tally.messages_added = tally.messages_added.max(rows::arrival_of(seq));
                 tally.kinds |= 1 << kind;
                 tally.log_length = tally.log_length.max(end_offset_of(&entry));
                 tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));

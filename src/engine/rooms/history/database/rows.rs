@@ -118,6 +118,11 @@ pub(super) fn lane_start(room: RoomId, lane: i64) -> i64 {
     (room.wrapping_mul(LANES.end) + lane) << ARRIVAL_BITS
 }
 
+/// Returns the count of arrivals in a `seq`.
+pub(super) fn arrival_of(seq: i64) -> i64 {
+    seq & ((1 << ARRIVAL_BITS) - 1)
+}
+
 pub(super) fn kind_of(entry: &Entry) -> i64 {
     i64::from(!entry.is_chat()) * NOT_CHAT
         + i64::from(entry.place.run == 0) * UNNUMBERED
@@ -154,8 +159,12 @@ fn origin_of(column: i64) -> Origin {
 
 /// Encodes a record, with a checksum in front.
 pub(super) fn encode_record(record: &impl prost::Message) -> Vec<u8> {
-    let bytes = record.encode_to_vec();
-    [&sha256(&bytes)[..4], &bytes].concat()
+    with_checksum(&record.encode_to_vec())
+}
+
+/// Reversed by [`strip_checksum`].
+pub(super) fn with_checksum(bytes: &[u8]) -> Vec<u8> {
+    [&sha256(bytes)[..4], bytes].concat()
 }
 
 /// Decodes a column that [`encode_record`] has encoded. Returns `None` if it is damaged.
@@ -281,6 +290,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         messages: small_integer(Column::Messages)?,
         lead: small_integer(Column::Lead)?,
         is_large: integer(Column::Large)? != 0,
+        is_stub: false,
         revision,
         said: Dating {
             at: integer(Column::Said)?,

@@ -95,6 +95,8 @@ pub(super) struct Space {
     pub(super) jobs_dir: Option<PathBuf>,
     /// A lower bound of the space that is left below the ceiling.
     spare_bytes: u64,
+    /// The size of a row of the index of subjects that has not fitted. The next eviction makes space for it too.
+    pub(super) waiting_index_bytes: usize,
     /// An estimate of how much the transaction has changed.
     changed_bytes: u64,
     /// Whether the transaction has evicted messages that had not expired.
@@ -310,6 +312,17 @@ impl Space {
         }
         self.spare_bytes -= needed;
         Ok(true)
+    }
+
+    /// Like [`Self::reserve`], for a row of the index of subjects, whose table has no further indexes. If the
+    /// row does not fit, it becomes [`Self::waiting_index_bytes`].
+    pub(super) fn reserve_for_index(&mut self, sql: &Sql<'_>, data_bytes: usize) -> Result<bool> {
+        let needed = data_bytes as u64 + ROW_PAGES / 2 * self.page_bytes;
+        let fits = self.measure(sql)?.used + needed <= self.ceiling;
+        self.waiting_index_bytes = if fits { 0 } else { data_bytes };
+        // The next reservation measures the file again.
+        self.spare_bytes = 0;
+        Ok(fits)
     }
 
     /// Records that a row with `data_bytes` bytes was added, changed or removed. The estimate adds only half

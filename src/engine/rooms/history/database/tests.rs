@@ -7,6 +7,7 @@ mod files;
 mod imports;
 mod model;
 mod rebuilds;
+mod subjects;
 mod versions;
 
 use std::{cell::Cell, fs, path::PathBuf, time::Duration};
@@ -120,6 +121,10 @@ impl Database {
                 self.commit(0).expect("it commits");
             }
         }
+    }
+
+    fn query(&mut self, room: &Room, query: &Query) -> io::Result<Found> {
+        self.sieved_query(room, query, None)
     }
 
     fn ask(&mut self, query: &Query) -> Found {

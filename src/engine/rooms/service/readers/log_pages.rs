@@ -1,18 +1,23 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
 //! The server requests a range of offsets, and gets one page at a time.
 //!
-//! A page has a hole if it covers offsets for which it has no message.
+//! A page has a hole if it covers offsets for which the history has no message.
 
 use std::ops::Range;
 
 use crate::{
     base::model::Room,
     engine::{
-        api::{WholeEnvelope, internal::Responder, log_page::LogPage},
+        api::{
+            WholeEnvelope,
+            internal::Responder,
+            log_page::{LogPage, LogRequest},
+        },
         rooms::{
             history::{
                 Entry,
                 query::{Found, Query},
+                sieve::Wanted,
             },
             service::{Rooms, presentation::presented_batch, shared::Shared},
         },
@@ -24,11 +29,19 @@ use crate::{
 const PAGE_BYTES: usize = 64 * 1024;
 
 impl Rooms {
-    /// Answers the server with the page at the beginning of the `wanted` offsets.
-    pub(crate) fn log_page(&mut self, room: &Room, wanted: Range<u64>, responder: Responder<LogPage>) {
-        self.shared.log.query(room, Query::FromOffset(wanted.start), move |room, found, rooms| {
-            responder.send(Ok(page_of(room, wanted, &found, &rooms.shared)))
-        });
+    /// Answers the server with the page at the beginning of the requested offsets.
+    pub(crate) fn log_page(&mut self, room: &Room, request: LogRequest, responder: Responder<LogPage>) {
+        let LogRequest { offsets, patterns } = request;
+        let wanted = patterns.map(|patterns| Wanted::Subjects { patterns, has_attachments: false });
+        let shortcuts = self.shared.shortcuts(room, wanted);
+        self.shared.log.query_with(
+            room,
+            Query::FromOffset(offsets.start),
+            shortcuts,
+            Box::new(move |room, found, rooms| {
+                responder.send(Ok(page_of(room, offsets, &found, &rooms.shared)))
+            }),
+        );
         self.route_answers();
     }
 }
@@ -45,7 +58,7 @@ fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> L
             break;
         }
         let envelope = decode_envelope(room, entry, shared);
-        page.has_hole |= offsets.start > page.offsets.end || envelope.is_none();
+        page.has_hole |= offsets.start > page.offsets.end || (envelope.is_none() && !entry.is_stub);
         page.offsets.end = page.offsets.end.max(offsets.end);
         bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
         page.envelopes.extend(envelope);

@@ -22,7 +22,7 @@ use crate::{
     base::{
         features,
         model::{
-            Room, Timestamp,
+            Pattern, Room, Timestamp,
             batch::{Appended, Batch, Origin},
             cursor::{Author, Cursor, author_of},
             dating::{Steady, millis},
@@ -42,6 +42,7 @@ use crate::{
                 limits::{HISTORY_FIRST, QUERY_BYTES},
                 query::{Found, Query, Want},
                 runs::{End, PartSinceJoin, Run},
+                sieve::{Shortcuts, Wanted},
             },
             limits,
             order::Order,
@@ -62,6 +63,8 @@ pub(super) struct Page {
     has_more: bool,
     /// The earliest time of arrival of the entries that the reader wants.
     since: Steady,
+    /// The pattern outside of which the page may have [stubs](Entry::is_stub).
+    pattern: Option<Pattern>,
     kind: Kind,
 }
 
@@ -133,6 +136,7 @@ impl Page {
             log_length,
             has_more: false,
             since: Steady::MIN,
+            pattern: None,
             kind: Kind::Log,
         }
     }
@@ -157,12 +161,17 @@ impl Readers {
                 }
             },
         );
-        for (query, page) in queries {
+        for (query, mut page) in queries {
             let room = page.room.clone();
-            shared.log.query_since(
+            let wanted = page
+                .pattern
+                .take()
+                .map(|pattern| Wanted::Subjects { patterns: vec![pattern], has_attachments: false });
+            let shortcuts = Shortcuts { since: page.since, ..shared.shortcuts(&room, wanted) };
+            shared.log.query_with(
                 &room,
                 query,
-                page.since,
+                shortcuts,
                 Box::new(move |_, found, rooms| {
                     rooms.readers.on_page(page.with_entries(found), &rooms.shared)
                 }),
@@ -245,7 +254,8 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
                 .filter(|start_point| !start_point.is_resumed && from == 0)
                 .and_then(StartPoint::last_read_at);
             let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_MAX_WAIT));
-            return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
+            let pattern = feed.needed_pattern().cloned();
+            return Next::Query(Query::FromOffset(from), Page { since, pattern, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
         found.continues_at =
@@ -270,6 +280,15 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         }
         if offsets.start > bookmark && !is_detour {
             skip_to(feed, queue, offsets.start, order, shared);
+            continue;
+        }
+        if features::HISTORY.is_built && entry.is_stub {
+            let author = order.ledger.get(entry.run()).map(|run| &run.author);
+            if !author.is_some_and(|author| feed.pass_unread(author, message.end, offsets, now, queue)) {
+                // The message itself has to decide, so the page is read again without stubs.
+                return Next::Query(Query::FromOffset(bookmark), Page::new(feed, order.ledger.counts.length));
+            }
+            page.entries.pop_front();
             continue;
         }
         let is_skipped_as_expired =

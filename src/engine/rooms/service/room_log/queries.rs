@@ -24,6 +24,7 @@ use crate::{
                 Entry, History,
                 ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
                 query::{Found, Query},
+                sieve::Shortcuts,
             },
             service::{Rooms, clocks::Clocks},
         },
@@ -228,16 +229,16 @@ impl RoomLog {
         query: Query,
         on_found: impl FnOnce(&Room, Found, &mut Rooms) + Send + 'static,
     ) {
-        self.query_since(room, query, Steady::MIN, Box::new(on_found));
+        self.query_with(room, query, Shortcuts::NONE, Box::new(on_found));
     }
 
-    /// Like [`Self::query`], but the disk may skip the entries that arrived before `since`.
-    pub(crate) fn query_since(&mut self, room: &Room, query: Query, since: Steady, on_found: OnFound) {
+    /// Like [`Self::query`], but the disk may take shortcuts.
+    pub(crate) fn query_with(&mut self, room: &Room, query: Query, shortcuts: Shortcuts, on_found: OnFound) {
         let Some(Some(store)) = self.store.get_mut() else {
             return self.push_answer(room.clone(), self.find(room, &query, Steady::MIN), on_found);
         };
         store.flush(room, &self.rooms);
-        store.archive.ask(room, query.clone(), since, (room.clone(), query, on_found));
+        store.archive.ask(room, query.clone(), shortcuts, (room.clone(), query, on_found));
     }
 
     pub(super) fn push_answer(&mut self, room: Room, found: Found, on_found: OnFound) {

@@ -42,6 +42,7 @@ use crate::{
             service::{
                 Context,
                 clocks::Clocks,
+                codec::codec_of,
                 privacy::{Privacy, decode_batch},
             },
         },
@@ -351,6 +352,10 @@ impl RoomLog {
         self.store().is_some()
     }
 
+    pub(crate) fn has_working_disk(&self) -> bool {
+        self.store().is_some_and(|store| !store.archive.has_failed())
+    }
+
     /// Whether messages are acknowledged only when the disk has them.
     pub(crate) fn stores_before_acknowledging(&self) -> bool {
         self.store().is_some_and(|store| !store.archive.keep.is_lazy)
@@ -433,6 +438,15 @@ impl RoomLog {
         let is_shutdown = false;
         self.commit(is_shutdown, clocks);
         cx.mesh.set_busy(self.is_disk_behind());
+    }
+
+    /// Lets the disk index the subjects of the joined rooms.
+    pub(crate) fn poll_index(&mut self, privacy: &Privacy) {
+        if let Some(Some(store)) = self.store.get_mut() {
+            store
+                .archive
+                .index(&|room| if self.rooms.contains_key(room) { codec_of(room, privacy) } else { None });
+        }
     }
 
     /// Commits all unsaved changes, and waits for the disk.

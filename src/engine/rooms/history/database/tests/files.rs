@@ -34,7 +34,7 @@ fn a_damaged_foreign_or_later_file_is_refused_and_stays_as_it_is() {
         (b"ls -l\n".repeat(100), "another program"),
         (with(0, &[0; 1024]), "damaged"),
         (with(60, &[0; 12]), "another program"),
-        (with(63, &[2]), "later warren"),
+        (with(63, &[file::VERSION as u8 + 1]), "later warren"),
         (with(100, &[7; 50]), "damaged"),
         (with(4096, &vec![0; good.len() - 4096]), "damaged"),
         (good[..good.len() / 2].to_vec(), "damaged"),

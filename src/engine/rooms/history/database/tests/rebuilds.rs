@@ -72,7 +72,7 @@ fn a_foreign_or_later_file_is_not_rebuilt() {
     let dir = TestDir::new();
     drop(filled(&dir));
     let [(path, mut later)] = contents(&dir).try_into().expect("one file");
-    later[63] = 2;
+    later[63] = file::VERSION as u8 + 1;
     for bytes in [later, b"ls -l\r\n".repeat(9000)] {
         fs::write(&path, &bytes).expect("it writes");
         assert!(rebuild(&dir).is_err() && contents(&dir) == [(path.clone(), bytes)]);
