@@ -26,14 +26,23 @@ ZENOH_PACKAGE = "eclipse-zenoh==1.10.2"
 ZENOH_ROUTER = "import signal, sys, zenoh; router = zenoh.open(zenoh.Config.from_json5(sys.argv[1])); signal.pause()"
 
 
+def warren(site: Site, *options: str) -> Process:
+    """A node that answers commands. It prints no events, which would count as its work."""
+    common = ["--no-stdin", "--no-stdout", "--no-mdns", "--no-portmap", "--nick", site.name]
+    node = site.spawn("node", site.warren, "run", *common, "--listen", site.at("quic"), *options)
+    until("the node starts", lambda: site.attempt(site.warren, "ctl", "status"))
+    return node
+
+
 def warrens(*sites: Site) -> list[Process]:
-    """Nodes that have met in the last one's private room. They print no events, which would count as their work."""
-    options = ["--no-stdin", "--no-stdout", "--no-mdns", "--no-portmap"]
-    nodes = [
-        site.spawn("node", site.warren, "run", *options, "--nick", site.name, "--listen", site.at("quic"))
-        for site in sites
-    ]
-    until("the nodes start", lambda: all(site.attempt(site.warren, "ctl", "status") for site in sites))
+    """Nodes that have met in the last one's private room."""
+    nodes = [warren(site) for site in sites]
+    meet(*sites)
+    return nodes
+
+
+def meet(*sites: Site) -> None:
+    """Has the last site's node invite the others to its private room, and waits until all know each other."""
     *guests, owner = sites
     for guest in guests:
         guest.run(guest.warren, "ctl", "join", owner.run(owner.warren, "invite", "--private", ROOM).strip())
@@ -44,7 +53,6 @@ def warrens(*sites: Site) -> list[Process]:
         return sum("nick" in member for member in members) == len(guests)
 
     until("the nodes meet", lambda: all(map(knows_others, sites)))
-    return nodes
 
 
 def certificate(site: Site) -> tuple[Path, Path]:
