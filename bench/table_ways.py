@@ -94,6 +94,8 @@ def start_both(trial: Trial, way: str, *far_options: str) -> None:
         start_mosquitto(far, f"listener {LINK_PORT}", f"certfile {cert}", f"keyfile {key}")
         address = f"address {far.space.address}:{LINK_PORT}"
         start_mosquitto(near, "connection far", address, f"bridge_cafile {cert}", "topic # out 1")
+        # A retained message from before this moment would arrive twice.
+        far.run("mosquitto_sub", "-h", "127.0.0.1", "-t", "$SYS/broker/connection/+/state", "-C", "1")
     elif way == NATS:
         bus_servers.nats(near, far)
     else:
