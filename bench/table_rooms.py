@@ -47,14 +47,14 @@ def start_reader(trial: Trial, way: str, action: str, pattern: str, count: int) 
 
 
 def transfer(trial: Trial, writer: Client, reader: Client, readings: Sequence[bytes] = ()) -> bytes:
-    """Returns what the reader prints after the probe. With readings, the time begins at the last one."""
+    """Returns what the reader prints after the probe."""
     with trial.measured():
         writer.go()
         if readings:
             time.sleep(CONNECT_SECONDS)
         for reading in readings:
             time.sleep(READING_SECONDS)
-            trial.restart_clock()
+            trial.note_input()
             writer.write(reading)
         reader.finish()
         trial.stop_clock()
@@ -79,6 +79,7 @@ def chat(trial: Trial, way: str) -> None:
 
 
 def retain(trial: Trial, way: str) -> None:
+    """The nodes have just met. Until they have compared their histories, the writer asks for each subject's version."""
     burst(trial, way, "retain", f"{ROOM}/near", f"{ROOM}/near/#")
 
 

@@ -27,6 +27,8 @@ class Cost(NamedTuple):
     """Times are in seconds, and sizes in bytes."""
 
     seconds: float
+    # The time after the last input, which is less than `seconds` if the input comes slowly.
+    delay: float
     server_cpu: float
     client_cpu: float
     wire: int
@@ -128,7 +130,7 @@ class Trial:
         self.random = random.Random(seed)
         self.nodes: dict[str, Process] = {}
         self.clients: list[Client] = []
-        self.began = 0.0
+        self.last_input_at = 0.0
         self.ended: float | None = None
         self.cost: Cost | None = None
 
@@ -148,8 +150,8 @@ class Trial:
         self.clients.append(client := Client(site, name, command))
         return client
 
-    def restart_clock(self) -> None:
-        self.began = time.monotonic()
+    def note_input(self) -> None:
+        self.last_input_at = time.monotonic()
 
     def stop_clock(self) -> None:
         """Ends the time before the clients end. Their CPU time still counts."""
@@ -170,12 +172,13 @@ class Trial:
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 Path(f"/proc/{pid}/clear_refs").write_text("5")
         before = self.counters()
-        self.restart_clock()
+        began = time.monotonic()
         yield
-        seconds = (self.ended or time.monotonic()) - self.began
+        ended = self.ended or time.monotonic()
         after = self.counters()
         self.cost = Cost(
-            seconds,
+            ended - began,
+            ended - max(began, self.last_input_at),
             after.server_cpu - before.server_cpu,
             after.client_cpu - before.client_cpu,
             after.wire - before.wire,
@@ -197,6 +200,7 @@ class Trial:
         links = [device.partition(":")[2].split() for device in devices if device.split()[0] != "lo:"]
         return Cost(
             seconds=0,
+            delay=0,
             server_cpu=sum(map(cpu_seconds, servers)),
             client_cpu=sum(map(cpu_seconds, clients)) + reaped.ru_utime + reaped.ru_stime,
             wire=sum(int(link[0]) + int(link[8]) for link in links),
