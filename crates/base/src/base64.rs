@@ -1,6 +1,6 @@
 //! Encodes and decodes the two forms of base64 (RFC 4648) that warren uses.
 
-use data_encoding::{BASE64, BASE64URL_NOPAD};
+use data_encoding::{BASE64, BASE64_NOPAD, BASE64URL_NOPAD};
 
 /// Encodes as base64 with padding (section 4).
 pub fn encode(bytes: &[u8]) -> String {
@@ -11,8 +11,12 @@ pub fn encode(bytes: &[u8]) -> String {
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits = if text.len().is_multiple_of(4) { text.trim_end_matches('=') } else { text };
     // Padding is at most two `=`. A text without any passes this test, too.
-    let is_padding_valid = text.len() - digits.len() <= 2;
-    if is_padding_valid { decode_url(&digits.replace('+', "-").replace('/', "_")) } else { None }
+    if text.len() - digits.len() > 2 {
+        return None;
+    }
+    // Large payloads come in the standard alphabet, and translating it would take longer than decoding it.
+    let standard = BASE64_NOPAD.decode(digits.as_bytes()).ok();
+    standard.or_else(|| decode_url(&digits.replace('+', "-").replace('/', "_")))
 }
 
 /// Encodes as base64url without padding (section 5).
@@ -51,6 +55,12 @@ mod tests {
         }
         assert_eq!(["Z", "Zh", "Zg==", "+/"].map(decode_url), [None, None, None, None]);
         assert_eq!(["Z", "Zh==", "Z===", "Zg=", "Zm9v====", "é"].map(decode), [const { None }; 6]);
+    }
+
+    #[test]
+    fn the_alphabets_may_be_mixed_but_padding_comes_last() {
+        assert_eq!(["+/+/", "-_-_", "+_-/"].map(decode), [(); 3].map(|()| Some(vec![0xfb, 0xff, 0xbf])));
+        assert_eq!(decode("Zg==Zg=="), None);
     }
 
     proptest! {
