@@ -176,7 +176,8 @@ fn plain_length(text: &str) -> usize {
 }
 
 /// Parses the common case several times as fast as tinyjson: an object of strings, booleans and small
-/// numbers, without white space or rare escapes. After `None`, the text may still be valid JSON.
+/// numbers, without rare escapes. It may have `null`, and spaces after colons and commas, as Python writes
+/// them. After `None`, the text may still be valid JSON.
 ///
 /// tinyjson takes 1 µs for each message of 128 bytes, which `bench/pipe` would pay at both of its ends.
 fn parse_flat_object(text: &str) -> Option<JsonValue> {
@@ -184,7 +185,7 @@ fn parse_flat_object(text: &str) -> Option<JsonValue> {
     let mut fields = HashMap::with_capacity(14);
     for _ in 0..COMMAND_VALUES {
         let name = take_string(&mut rest)?;
-        rest = rest.strip_prefix(':')?;
+        rest = rest.strip_prefix(':')?.trim_start_matches(' ');
         let value = if rest.starts_with('"') {
             JsonValue::String(take_string(&mut rest)?)
         } else {
@@ -192,6 +193,7 @@ fn parse_flat_object(text: &str) -> Option<JsonValue> {
             (word, rest) = rest.split_at(rest.bytes().position(|byte| !byte.is_ascii_alphanumeric())?);
             match word.as_bytes() {
                 b"true" | b"false" => JsonValue::Boolean(word == "true"),
+                b"null" => JsonValue::Null,
                 // JSON forbids leading zeros.
                 [b'0', _, ..] => return None,
                 _ => JsonValue::Number(word.parse::<u64>().ok()? as f64),
@@ -201,7 +203,7 @@ fn parse_flat_object(text: &str) -> Option<JsonValue> {
         if rest == "}" {
             return Some(JsonValue::Object(fields));
         }
-        rest = rest.strip_prefix(',')?;
+        rest = rest.strip_prefix(',')?.trim_start_matches(' ');
     }
     None
 }
@@ -266,6 +268,12 @@ mod tests {
     }
 
     #[test]
+    fn the_default_output_of_python_takes_the_fast_path() {
+        let text = r#"{"cmd": "send", "subject": null, "retain": true, "id": 7}"#;
+        assert_eq!(parse_flat_object(text), Some(text.parse().expect("JSON")));
+    }
+
+    #[test]
     fn errors_name_what_is_wrong() {
         for (text, part) in [
             ("", "EOF"),
@@ -324,7 +332,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_flat_object_is_what_tinyjson_makes_of_it(
-            text in r#"\{("[ab]":("([aé"\\\n\x7f]|\\[ntu"\\/]){0,3}"|true|false|null|[-+]?[0-9]{1,20}(e1|\.5)?)[,,,} ]){1,3}\}?"#,
+            text in r#"\{( ?"[ab]": {0,2}("([aé"\\\n\x7f]|\\[ntu"\\/]){0,3}"|true|false|null|[-+]?[0-9]{1,20}(e1|\.5)?)[,,,} ]){1,3}\}?"#,
         ) {
             for text in [text.clone(), text.trim_end_matches([',', '}']).to_owned() + "}"] {
                 prop_assert_eq!(parse(&text).ok(), text.parse().ok(), "{}", text);
