@@ -23,9 +23,9 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    base::{features, text_input::NOT_TEXT},
+    base::{delay::Delay, features, text_input::NOT_TEXT},
     engine::api::{
-        Answer, Command, Event, EventReader, Handle, Item, Refusal,
+        Answer, Command, Event, EventReader, FileCommand, Handle, Item, Part, Refusal,
         limits::{SEND_BYTES, SENDS},
     },
 };
@@ -93,9 +93,9 @@ pub(crate) trait LineSource {
     /// Returns the next line, or `None` at the end of the input.
     fn next(&mut self) -> impl Future<Output = io::Result<Option<Line>>> + Send;
 
-    /// Called when a line sends a message. The source need not throttle such lines, since the node slows
-    /// their sender down itself.
-    fn on_message(&mut self) {}
+    /// Exempts the input so far, and one more line, from throttling. It is called after a line whose sender
+    /// is slowed down in another way.
+    fn exempt_from_throttling(&mut self) {}
 }
 
 /// A destination of answers and events.
@@ -171,6 +171,13 @@ pub(crate) async fn run(
     future::or(write, read).await
 }
 
+/// Minimum size of a *long part* of a large payload. Shorter parts are throttled by their bytes, like any
+/// other input, which takes fewer pauses than counting them would.
+const LONG_PART_BYTES: usize = 4 * 1024;
+
+/// Number of long parts that are read between two pauses. Decoding them takes about as long as a pause.
+const PARTS_BETWEEN_PAUSES: usize = 4;
+
 /// Reads and submits commands. `space` is signalled whenever the writer has taken an answer from `answers`.
 async fn read(
     handle: &Handle,
@@ -181,15 +188,31 @@ async fn read(
     carrier: Carrier,
 ) -> io::Result<()> {
     let mut parts = Parts::default();
+    let mut parts_since_pause = 0;
     while let Some(line) = parts.next_line(&mut input).await? {
         let Some(line) = parse(line) else { continue };
-        if let Ok(parsed) = &line.parsed
-            && let Command::Send { .. } | Command::SendMessages { .. } = parsed.command.without_mode()
-        {
-            input.on_message();
+        match line.parsed.as_ref().map(|parsed| parsed.command.without_mode()) {
+            // The node slows down the sender of these commands itself.
+            Ok(
+                Command::Send { .. }
+                | Command::SendMessages { .. }
+                | Command::File(FileCommand::Upload(..), _),
+            ) => input.exempt_from_throttling(),
+            // A part never reaches the node's loop, so it needs pauses, though fewer than other input.
+            Ok(Command::Part(Part::Append(bytes)))
+                if features::HAS_LARGE && bytes.len() >= LONG_PART_BYTES =>
+            {
+                input.exempt_from_throttling();
+                parts_since_pause += 1;
+            }
+            _ => {}
         }
         if !submit(handle, line, &mut parts, &answers, &space, state, carrier).await {
             break;
+        }
+        if features::HAS_LARGE && parts_since_pause == PARTS_BETWEEN_PAUSES {
+            parts_since_pause = 0;
+            Delay::new(limits::READ_PAUSE).await;
         }
     }
     match carrier {

@@ -65,7 +65,8 @@ pub const CONTROL_VISITORS: usize = 4;
 pub(crate) const CONTROL_ANSWERS: usize = 4;
 
 /// Pause after reading some kB from one client, so that the node and the other clients get their turn. It
-/// limits each client to 16 MB/s. A line that never ends is paced in the same way.
+/// limits each client to 16 MB/s, except for messages and uploads. A line that never ends is paced in the same
+/// way.
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// Pause after a failed accept on the control socket, as when no file descriptors are left.

@@ -114,8 +114,7 @@ impl Lines {
         Self { is_throttled: true, ..Self::of_file(File::Client(socket)) }
     }
 
-    /// Exempts the input so far, and one more line, from throttling. It is called after a line that sends a
-    /// message, since the node itself slows down a client that sends too many messages.
+    /// Exempts the input so far, and one more line, from throttling.
     pub(super) fn exempt_from_throttling(&mut self) {
         self.bytes_since_pause = -limits::LINE_BYTES.cast_signed();
     }

@@ -237,8 +237,7 @@ impl LineSource for Commands<'_> {
         Ok(line)
     }
 
-    fn on_message(&mut self) {
-        // The node slows down the sender of messages itself, so that input is exempt from throttling.
+    fn exempt_from_throttling(&mut self) {
         self.lines.exempt_from_throttling();
     }
 }

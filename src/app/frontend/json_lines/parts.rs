@@ -211,6 +211,41 @@ mod tests {
         }
     }
 
+    /// Has one line, and reports whether that is exempted from throttling.
+    struct OneLine(Option<String>, Sender<bool>);
+
+    impl LineSource for OneLine {
+        async fn next(&mut self) -> io::Result<Option<Line>> {
+            if self.0.is_none() {
+                let _ = self.1.try_send(false);
+            }
+            Ok(self.0.take().map(Line::Text))
+        }
+
+        fn exempt_from_throttling(&mut self) {
+            let _ = self.1.try_send(true);
+        }
+    }
+
+    #[test]
+    fn uploads_and_long_parts_are_exempt_from_throttling() {
+        let long = base64::encode(&[0; PART_BYTES]);
+        for (command, is_exempt) in [
+            (Object::command("append").text("bytes", &long), true),
+            (Object::command("upload").number("transfer", 1).text("bytes", &long), true),
+            (Object::command("append").text("bytes", "AAAA").text("padding", &long), false),
+            (Object::command("rooms").text("bytes", &long), false),
+        ] {
+            let (handle, _inbox) = Handle::new(EventBus::default());
+            let (report, reported) = async_channel::bounded(1);
+            let (output, _lines) = async_channel::unbounded();
+            let input = OneLine(Some(command.line()), report);
+            let face = run(&handle, handle.subscribe(), Some(input), Output(output), Carrier::Socket);
+            let result = smol::block_on(future::or(reported.recv(), face.then(|_| future::pending())));
+            assert_eq!(result, Ok(is_exempt));
+        }
+    }
+
     #[test]
     fn nothing_waits_for_a_slow_payload_but_the_end_of_the_input() {
         let bus = EventBus::default();

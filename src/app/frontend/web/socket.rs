@@ -166,6 +166,10 @@ impl LineSource for LineReader<'_> {
             }
         }
     }
+
+    fn exempt_from_throttling(&mut self) {
+        self.socket.frames().exempt_from_throttling();
+    }
 }
 
 /// Waits until the stream is readable if `is_reader`, and otherwise until it is writable.
@@ -253,6 +257,11 @@ impl<S: Read + Write> Frames<S> {
     /// Allows reading again after [`Next::Pause`].
     pub fn end_pause(&mut self) {
         self.ws.get_mut().bytes_until_pause = limits::WEB_TURN_BYTES;
+    }
+
+    /// Allows reading one more line of any length before the next pause.
+    fn exempt_from_throttling(&mut self) {
+        self.ws.get_mut().bytes_until_pause = limits::LINE_BYTES + limits::WEB_TURN_BYTES;
     }
 
     /// Queues a line. The next [`Self::flush`] writes what the stream accepts.

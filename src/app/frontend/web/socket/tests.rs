@@ -43,3 +43,14 @@ fn a_client_that_sends_without_end_is_throttled() {
     }
     assert_eq!(socket.read().expect("good frames"), Next::WaitRead);
 }
+
+#[test]
+fn an_exemption_from_throttling_lasts_for_one_line() {
+    let text = "x".repeat(limits::LINE_BYTES);
+    let frame = [&b"\x81\xff"[..], &(text.len() as u64).to_be_bytes(), &[0; 4], text.as_bytes()].concat();
+    let client = Scripted { pieces: [frame.repeat(2)].into(), accepts: VecDeque::new() };
+    let mut socket = Frames::new(client, Vec::new());
+    socket.exempt_from_throttling();
+    assert!(socket.read().expect("good frames") == Next::Line(Line::Text(text)));
+    assert!(socket.read().expect("good frames") == Next::Pause);
+}
