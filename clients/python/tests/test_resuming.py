@@ -120,6 +120,16 @@ class OnOneNode(unittest.TestCase):
         client.publish("den/n", b"1")
         self.assertEqual(payloads(client.subscribe("den/#", cursor=subscription.cursor), 1), [b"1"])
 
+    def test_only_the_positions_of_a_cursor_count_towards_its_merging(self):
+        start = "a" * (limits.CURSOR_POSITIONS_CHARS + 1)
+        position = "b" * (limits.CURSOR_POSITIONS_CHARS - 1)
+        cursor = Cursor(start)
+        cursor.advance(position)
+        self.assertFalse(cursor.needs_merging)
+        cursor.advance("c")
+        self.assertTrue(cursor.needs_merging)
+        self.assertEqual(str(cursor).split(" "), [start, position, "c"])
+
     def test_merging_a_long_cursor_loses_and_repeats_nothing(self):
         client = Node(self, "ada", "--room", "den", history=False).connect()
         subscription = client.subscribe("den/n")

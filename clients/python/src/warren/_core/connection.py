@@ -155,7 +155,8 @@ class Connection:
         return data
 
     async def read_json(self, deadline: Deadline) -> Json:
-        event: Json = json.loads(await self.read_line(deadline))
+        # Given bytes, `loads` would first guess their encoding.
+        event: Json = json.loads((await self.read_line(deadline)).decode())
         return event
 
     async def read_event(self, deadline: Deadline) -> Json:

@@ -11,23 +11,24 @@ from .timing import Deadline
 class Cursor:
     """The cursor from the node's answer to `follow`, and the positions of all events since then.
 
-    Both are opaque, so only the node can shorten the text. The text is replaced in one step, so that other threads
-    and signal handlers can read it without a lock.
+    Both are opaque, so only the node can shorten the text. A position is appended in one step, so that other
+    threads and signal handlers can read the text without a lock.
     """
 
     def __init__(self, text: str) -> None:
-        self._text = text
-        self._merged_length = len(text)
+        self._parts = [text]
+        self._positions_length = 0
 
     @property
     def needs_merging(self) -> bool:
-        return len(self._text) - self._merged_length > limits.CURSOR_POSITIONS_CHARS
+        return self._positions_length > limits.CURSOR_POSITIONS_CHARS
 
     def advance(self, position: str) -> None:
-        self._text = f"{self._text} {position}"
+        self._parts.append(position)
+        self._positions_length += 1 + len(position)
 
     def __str__(self) -> str:
-        return self._text
+        return " ".join(self._parts)
 
 
 async def merge(node: Node, follow: Json) -> Cursor:

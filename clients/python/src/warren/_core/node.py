@@ -120,10 +120,9 @@ class EventLink(Link):
                     raise deadline.error() from error
 
     async def _read(self, deadline: Deadline) -> Json:
-        self.drop_inherited()
-        is_new = self.connection is None
+        previous = self.connection
         connection = self.connect()
-        if is_new:
+        if connection is not previous:
             for command in self._greeting():
                 self.send(command)
         event = await connection.read_event(deadline)

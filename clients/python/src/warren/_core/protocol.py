@@ -12,6 +12,9 @@ from . import limits
 # A command, an answer or an event.
 Json = dict[str, Any]
 
+# `json.dumps` with options would create an encoder for each command.
+_ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
+
 # For an error code: its class, and advice to add to the node's text.
 _REFUSALS: dict[str, tuple[type[errors.RefusedError], str]] = {
     "bad_json": (errors.InvalidArgumentError, ""),
@@ -28,7 +31,7 @@ _REFUSALS: dict[str, tuple[type[errors.RefusedError], str]] = {
 def encode(command: Json) -> bytes:
     """Return the line for a command. Fields that are `None` are left out."""
     fields = {name: value for name, value in command.items() if value is not None}
-    return json.dumps(fields, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
+    return _ENCODER.encode(fields).encode() + b"\n"
 
 
 def check_payload(data: object) -> None:
