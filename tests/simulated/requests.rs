@@ -42,6 +42,26 @@ fn an_unsent_request_waits_for_its_whole_timeout_and_outlasts_a_reboot() {
 }
 
 #[test]
+fn a_request_for_an_offline_member_does_not_go_into_the_dead_link_of_its_tunnel() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [&["--history", "history", "--offline-after", "5s"]; 2]);
+        let peer = world.peer_id(bob.machine).to_owned();
+        serve(world, &bob);
+        assert_eq!(world.command(ada.machine, &["ask", &peer, "work"]).code(), Some(0));
+        world.cut_power(bob.machine);
+        // This request takes the kept stream, and ends when bob is reported offline.
+        let early = start_asking(world, &ada, &peer, "120");
+        assert_eq!(world.wait_for_command(early).code(), Some(1));
+        let late = start_asking(world, &ada, &peer, "120");
+        world.run_for(seconds(40));
+        bob.start(world);
+        serve(world, &bob);
+        let answered = world.wait_for_command(late);
+        assert_eq!(answered.code(), Some(0), "{answered:?}");
+    });
+}
+
+#[test]
 fn a_device_that_answers_at_once_is_believed_when_it_denies_a_name() {
     simulate(|world| {
         let [ada, bob] = private_room(world, [DISK; 2]);

@@ -46,7 +46,7 @@ pub(crate) enum InternalRequest {
     ServeStreams(Box<StreamService>, Responder<()>),
     HasPrivateRoom(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
-    IsOnline(PeerId, Responder<bool>),
+    IsOnline(PeerId, Responder<Option<bool>>),
     TakeUnread(Responder<Option<Direct>>),
     /// Lists the retained messages of a room.
     Retained(Room, Option<Box<Walk>>, Responder<Retained>),
@@ -106,9 +106,8 @@ impl InternalRequest {
             | Self::CreatePrivate(_, answer)
             | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),
             Self::ServeStreams(_, responder) | Self::Ready(responder) => responder.send(Err(refusal)),
-            Self::HasPrivateRoom(_, responder)
-            | Self::IsNewcomer(responder)
-            | Self::IsOnline(_, responder) => responder.send(Err(refusal)),
+            Self::HasPrivateRoom(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
+            Self::IsOnline(_, responder) => responder.send(Err(refusal)),
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
@@ -160,9 +159,9 @@ impl Handle {
         self.call(InternalRequest::IsNewcomer).await
     }
 
-    /// Whether a peer is online in any joined room.
-    pub(crate) async fn is_online(&self, peer: PeerId) -> bool {
-        self.call(|responder| InternalRequest::IsOnline(peer, responder)).await.unwrap_or(false)
+    /// Whether a peer is online in any joined room. Only a member of a private room is known to be offline.
+    pub(crate) async fn is_online(&self, peer: PeerId) -> Option<bool> {
+        self.call(|responder| InternalRequest::IsOnline(peer, responder)).await.ok().flatten()
     }
 
     /// Returns the oldest unread direct message, and marks it as read.

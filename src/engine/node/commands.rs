@@ -33,7 +33,7 @@ use crate::{
             reply, reply_when_stored,
         },
         paths::Paths,
-        settings::ForwardRule,
+        settings::{ForwardRule, Grantee},
         tunnels::{Tunnels, forwards::Forwards},
     },
 };
@@ -168,8 +168,9 @@ impl Node {
             }
             InternalRequest::IsOnline(peer, responder) => {
                 let rooms = self.members();
-                responder
-                    .send(Ok(rooms.joined().iter().any(|room| rooms.is_online(room, &peer) != Some(false))));
+                let is_online = rooms.joined().iter().any(|room| rooms.is_online(room, &peer) != Some(false));
+                let is_member = |room: &Room| rooms.includes(&Grantee::Room(room.clone()), &peer);
+                responder.send(Ok((is_online || rooms.joined().iter().any(is_member)).then_some(is_online)));
             }
             InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
             InternalRequest::IsNewcomer(responder) if !features::ROOMS.is_built => responder.send(Ok(false)),

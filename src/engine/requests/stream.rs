@@ -14,7 +14,7 @@ use smol::future::or;
 
 use super::{BUSY, GONE, Mode, Request, RequestError, RequestHead, framed::Framed, parse_response};
 use crate::{
-    base::{delay::Delay, mutex::Mutex},
+    base::{delay::Delay, mutex::Mutex, timeout::timeout},
     engine::{
         api::{
             Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, duplex::Duplex,
@@ -54,6 +54,8 @@ pub(crate) struct RequestStream {
     answered_at: Option<Instant>,
     /// Whether a room has reported the peer as online. That never happens for a peer that is only a contact.
     was_online: bool,
+    /// Whether the peer was an offline member when [`Self::has_gone_offline`] last asked.
+    is_absent: bool,
 }
 
 /// The idle streams of a node, the least recently used first.
@@ -83,6 +85,7 @@ impl RequestStream {
             next_check: Delay::never(),
             answered_at: None,
             was_online: false,
+            is_absent: false,
         }
     }
 
@@ -92,8 +95,22 @@ impl RequestStream {
             return false;
         }
         let is_online = handle.is_online(self.peer).await;
-        self.was_online |= is_online;
-        self.was_online && !is_online
+        self.is_absent = is_online == Some(false);
+        self.was_online |= is_online == Some(true);
+        self.was_online && is_online != Some(true)
+    }
+
+    /// Waits until an offline member has accepted a new channel. Its tunnel may still have a dead link, and a request
+    /// that went ahead into that link would have an unknown outcome.
+    async fn wait_for_absent_peer(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
+        let Some(opening) = self.opening.take_if(|_| self.is_absent && !self.was_kept) else { return Ok(()) };
+        let answer = timeout(request.time_left(), opening.recv()).await;
+        let reason = self.failure.get().unwrap_or(Reason::TimedOut);
+        match answer {
+            Some(Ok(Ok(_))) => Ok(()),
+            Some(Ok(Err(refusal))) => Err(RequestError::NotHandled { reason, why: refusal.to_string() }),
+            Some(Err(_)) | None => Err(not_handled(reason)),
+        }
     }
 
     /// Begins to open a channel. A request can follow at once, and travels together with the opening.
@@ -126,6 +143,7 @@ impl RequestStream {
         kept_streams: &KeptStreams,
         handle: &Handle,
     ) -> Result<Vec<u8>, RequestError> {
+        self.wait_for_absent_peer(request).await?;
         let Self { peer, framed, failure, was_kept, next_check, was_online, .. } = &mut self;
         failure.set_stage(Stage::Pending);
         let mut is_written = false;
@@ -205,7 +223,7 @@ async fn interruption(
         if request.time_left().is_zero() || (was_kept && pause == CHECK_INTERVAL && failure.withdraw()) {
             return RequestError::TimedOut;
         }
-        let is_online = handle.is_online(peer).await;
+        let is_online = handle.is_online(peer).await == Some(true);
         if was_online && !is_online {
             return RequestError::Offline;
         }
