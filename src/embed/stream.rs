@@ -369,7 +369,6 @@ pub(super) fn explain(reason: Reason) -> (ErrorKind, &'static str) {
     match reason {
         Reason::Denied
         | Reason::Refused
-        | Reason::Unreachable
         | Reason::UnknownName
         | Reason::ThisMachine
         | Reason::ForeignName
@@ -378,7 +377,7 @@ pub(super) fn explain(reason: Reason) -> (ErrorKind, &'static str) {
         }
         Reason::Expired => (ErrorKind::Denied, "this node's permission there has expired"),
         Reason::Busy => (ErrorKind::Limit, "there are too many streams; try again later"),
-        Reason::TimedOut => (
+        Reason::TimedOut | Reason::Unreachable => (
             ErrorKind::Unreachable,
             "no answer; check that it runs, and shares a room or a relay with this node",
         ),

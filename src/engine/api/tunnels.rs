@@ -253,7 +253,7 @@ pub(crate) enum Reason {
     /// The peer does not speak the protocol, or violates it.
     Unsupported = 5,
     /// No device answers at the address. Only a peer with a permission for a subnet gets this reason and the next
-    /// two.
+    /// two. A hub also gives it to its own clients, for a leaf that is not connected.
     Unreachable = 6,
     /// The router knows no device with that name.
     UnknownName = 7,

@@ -225,7 +225,7 @@ impl Node {
         let is_leaf = self.rooms.get().is_some_and(|rooms| rooms.has_leaf(&open.peer));
         if is_leaf && !self.connections.table.has(&open.peer) {
             if let Some(failure) = failure {
-                failure.on_refused(Reason::TimedOut);
+                failure.on_refused(Reason::Unreachable);
             }
             return reply(answer, Err(Refusal::Tunnel("the leaf is not connected to this hub".into())));
         }

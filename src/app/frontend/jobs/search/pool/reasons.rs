@@ -37,7 +37,9 @@ impl Pool {
                 && candidate.exclusion.is_none()
                 && matches!(
                     state,
-                    State::Unasked | State::Asked | State::Failed(Reason::TimedOut | Reason::Lost)
+                    State::Unasked
+                        | State::Asked
+                        | State::Failed(Reason::TimedOut | Reason::Unreachable | Reason::Lost)
                 )
         };
         self.devices.iter().filter(is_unknown).map(|device| device.candidate.name.as_str())
@@ -78,7 +80,9 @@ impl Pool {
             State::Drained => Some("drained"),
             _ if !self.is_exec() || !self.is_expected_board(candidate) => None,
             _ if lacks_runner(candidate) => Some("no runner"),
-            State::Asked | State::Failed(Reason::TimedOut | Reason::Lost) => Some("no answer"),
+            State::Asked | State::Failed(Reason::TimedOut | Reason::Unreachable | Reason::Lost) => {
+                Some("no answer")
+            }
             State::Unasked if candidate.presence != Presence::Expected => Some("no answer"),
             _ => None,
         }
