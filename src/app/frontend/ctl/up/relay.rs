@@ -53,7 +53,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_relay_announces_its_name_at_one_port(name in "[a-z]{1,9}\\.example\\.net", port in 1_u16..) {
-            let relay = RelayAddresses::parse(&format!("{name}:{port}")).ok().expect("a valid name");
+            let relay = RelayAddresses::parse(&format!("{name}:{port}")).expect("a valid name");
             prop_assert_eq!(relay.port, port);
             let expected = [format!("/dns/{name}/tcp/{port}"), format!("/dns/{name}/udp/{port}/quic-v1")];
             prop_assert_eq!(relay.external, expected);
