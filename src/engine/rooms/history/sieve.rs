@@ -23,7 +23,7 @@ pub(crate) trait Codec: Send + Sync {
     fn open(&self, sealed: &[u8]) -> Option<Vec<u8>>;
 }
 
-/// What the disk may leave out of the answer to a query. It need not, and the memory never does, so the reader
+/// Lets the disk leave messages out of the answer to a query. It need not, and the memory never does, so the reader
 /// still checks each message.
 pub(crate) struct Shortcuts {
     /// A query by offset may skip the entries that arrived before this time.

@@ -60,7 +60,7 @@ const CACHED_BLOCKS: usize = 4;
 /// The first block creates the table, so a history that is small or only read stays as it is.
 const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS subjects(block INTEGER PRIMARY KEY, arrived, content)";
 
-/// What the index knows of a message.
+/// A message as the index lists it.
 #[derive(Clone, Copy)]
 pub(super) struct Listed {
     run: RunId,
