@@ -1,4 +1,5 @@
-//! Readers of one subject get the same messages and gaps with the index of subjects as without it.
+//! Readers of one subject get the same messages and gaps with the index of subjects as without it. The
+//! history of a private room does not reveal its subjects.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use rusqlite::Connection;
 use warren_sim::{CrashPoint, Follower, World, serde_json::json};
 
 use crate::{
-    mqtt_leaves::{BROKER, connect, payloads, subscribe},
+    mqtt_leaves::{BROKER, Plant, connect, payloads, subscribe, wait_for},
     room::{DISK, Member, ROOM, private_room, seconds},
     simulate,
 };
@@ -36,8 +37,10 @@ fn indexed_blocks(database: &Connection) -> i64 {
 fn remove_index(database: &Connection) {
     let text = "SELECT room, record FROM books WHERE room = (SELECT room FROM messages)";
     let (room, record): (i64, Vec<u8>) = database.query_row(text, [], |row| row.try_into()).expect("a room");
-    // The record begins with a checksum, and ends with its field 21, which counts the indexed blocks.
-    let record = record[4..].strip_suffix(&[0xa8, 1, 2]).expect("two blocks");
+    // The record begins with a checksum, and ends with its field 21, which counts the indexed blocks, and
+    // field 22, which says that all rows are masked.
+    let fields = [&[0xa8, 1, 2, 0xb0, 1][..], &[0xff; 8], &[0x7f]].concat();
+    let record = record[4..].strip_suffix(&fields[..]).expect("two blocks");
     let checksum = ring::digest::digest(&ring::digest::SHA256, record);
     database
         .execute("REPLACE INTO books VALUES(?, ?)", (room, [&checksum.as_ref()[..4], record].concat()))
@@ -128,5 +131,50 @@ fn a_session_gets_its_backlog_from_among_other_subjects() {
         let client = connect(world, ada.machine, "recorder", true);
         world.wait_until("the client has all", |world| world.mqtt_messages(client).len() >= sent.len());
         assert!(payloads(world, client, SUBJECT) == sent && !world.has_logged(ada.machine, "were dropped"));
+    });
+}
+
+/// Returns what a hub's history reveals of these hashes.
+fn revealed(world: &World, hub: &Member, hashes: &[&[u8]]) -> Vec<usize> {
+    let read = |name: &str| std::fs::read(world.directory(hub.machine).join("history").join(name));
+    let bytes =
+        [read("history.db").expect("a database"), read("history.db-wal").unwrap_or_default()].concat();
+    let is_revealed = |at: &usize| bytes.windows(hashes[*at].len()).any(|part| part == hashes[*at]);
+    (0..hashes.len()).filter(is_revealed).collect()
+}
+
+#[test]
+fn a_hubs_history_confirms_no_guess_at_a_subject_and_keeps_its_meaning_over_a_restart() {
+    simulate(|world| {
+        let plant = Plant::new(world);
+        let hub = &plant.hub;
+        let gate = plant.add_leaf(world, "gate", BROKER);
+        let client = connect(world, gate.machine, "motor", true);
+        subscribe(world, client, "to/gate/#");
+        world.run_for(seconds(5));
+        world.set_isolated(gate.machine, true);
+        send(world, hub, "to/gate/motor", "open");
+        let retain = |world: &mut World, text: &str| {
+            let command = json!({"cmd": "send", "room": ROOM, "subject": SUBJECT, "text": text, "retain": true, "queue": true});
+            world.ok(hub.machine, command);
+        };
+        retain(world, "7");
+        world.stop(hub.machine);
+
+        let hash =
+            |text: &str| ring::digest::digest(&ring::digest::SHA256, text.as_bytes()).as_ref().to_vec();
+        // SQLite's numbers are big-endian, and those of protobuf little-endian.
+        let scope = Vec::from_iter(hash("to/gate")[..4].iter().rev().copied());
+        let prefix = Vec::from_iter(hash("cellar")[4..8].iter().rev().copied());
+        assert_eq!(revealed(world, hub, &[&hash(SUBJECT)[..8], &scope, &prefix]), [0_usize; 0]);
+
+        hub.start(world);
+        world.set_isolated(gate.machine, false);
+        wait_for(world, client, "to/gate/motor", "open");
+        retain(world, "8");
+        world.stop(hub.machine);
+        let values =
+            open_database(world, hub).query_row("SELECT count(*) FROM retained", [], |row| row.get(0));
+        assert_eq!(values, Ok(1));
     });
 }

@@ -3,7 +3,8 @@
 //!
 //! - In memory, `log` holds the messages, and `ledger` records which messages of each author have arrived.
 //! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `sieve` lets that
-//!   thread leave out unwanted messages. `disk` reads the files that preceded the database.
+//!   thread leave out unwanted messages, and `mask` hides a private room's subjects from the file. `disk` reads
+//!   the files that preceded the database.
 //! - On the network, `service` and `schedule` start an exchange, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream, and `receipt` says
 //!   what the peer has afterwards.
@@ -22,6 +23,7 @@ pub(crate) mod ledger;
 pub(crate) mod limits;
 pub(crate) mod link;
 pub(crate) mod log;
+pub(crate) mod mask;
 pub(crate) mod numbers;
 mod pass;
 pub(crate) mod query;

@@ -33,6 +33,7 @@ use super::{
     database::Database,
     ledger::{Counts, Ledger},
     limits,
+    mask::Mask,
     query::{Found, Query},
     record::{ExpiryContext, Extent, Opened, StoredRoom, Write},
     sieve::{Codec, Shortcuts},
@@ -83,6 +84,8 @@ pub(crate) struct Archive<A, W> {
     pub(crate) keep: DiskKeep,
     thread: Thread,
     rooms: FlatMap<Room, RoomWrites>,
+    /// The masks of the private rooms.
+    pub(crate) masks: FlatMap<Room, Mask>,
     /// Bytes of the writes that the thread has yet to perform.
     unwritten_bytes: usize,
     /// Bytes of the envelopes that were written since the latest commit was requested.
@@ -133,7 +136,7 @@ pub(crate) struct Archive<A, W> {
     faults: FaultList,
 }
 
-/// The state of the work on the index of subjects. Nothing waits for its commit, since what a crash loses of it
+/// The state of the work on the index of subjects, and on masks. Nothing waits for its commit, since what a crash loses of it
 /// is written again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Indexing {
@@ -211,6 +214,7 @@ impl<A, W> Archive<A, W> {
             keep,
             thread,
             rooms: FlatMap::default(),
+            masks: FlatMap::default(),
             unwritten_bytes: 0,
             uncommitted_bytes: 0,
             max_unwritten_bytes: transaction_bytes.min(MAX_UNWRITTEN_BYTES),
@@ -365,6 +369,7 @@ impl<A, W> Archive<A, W> {
             return;
         }
         let Some(writes) = self.rooms.get_mut(room) else { return };
+        let mask = self.masks.get(room).copied();
         let mut pending = mem::take(&mut writes.pending);
         if let Some(ledger) = ledger
             && (writes.is_ledger_dirty || ledger.counts != writes.sent_counts)
@@ -377,12 +382,12 @@ impl<A, W> Archive<A, W> {
             if ledger.queued < mem::replace(&mut writes.sent_queued, ledger.queued) {
                 pending.insert(0, Write::HasQueue(false));
             }
-            pending.extend(ledger.writes(writes.sent_counts));
+            pending.extend(ledger.writes(writes.sent_counts, mask));
             writes.sent_counts = ledger.counts;
         }
         if !pending.is_empty() {
             let bytes = mem::take(&mut writes.pending_bytes);
-            self.thread.send(Job::Write(room.clone(), pending, bytes));
+            self.thread.send(Job::Write(room.clone(), mask, pending, bytes));
         }
     }
 
@@ -393,23 +398,25 @@ impl<A, W> Archive<A, W> {
 
     /// Sends a query, whose result arrives as [`ArchiveEvent::Found`].
     pub(crate) fn ask(&mut self, room: &Room, query: Query, shortcuts: Shortcuts, asker: A) {
-        if self.thread.send(Job::Query(room.clone(), query, shortcuts)) {
+        if self.thread.send(Job::Query(room.clone(), self.masks.get(room).copied(), query, shortcuts)) {
             self.askers.push_back(asker);
         } else {
             self.events.push_back(ArchiveEvent::Found(asker, None));
         }
     }
 
-    /// Starts the next step of indexing, if a room needs one and `codec_of` returns its codec.
+    /// Starts the next step of masking, or of indexing if `codec_of` returns the codec of a room that needs it.
     pub(crate) fn index(&mut self, codec_of: &dyn Fn(&Room) -> Option<Arc<dyn Codec>>) {
         if self.indexing != Indexing::Idle || self.has_failed() {
             return;
         }
         for (room, extent) in &self.extents {
-            if extent.needs_indexing
-                && let Some(codec) = codec_of(room)
-                && self.thread.send(Job::Index(room.clone(), codec))
-            {
+            let job = match self.masks.get(room) {
+                Some(mask) if extent.needs_masking => Some(Job::Mask(room.clone(), *mask)),
+                _ if extent.needs_indexing => codec_of(room).map(|codec| Job::Index(room.clone(), codec)),
+                _ => None,
+            };
+            if job.is_some_and(|job| self.thread.send(job)) {
                 self.indexing = Indexing::Running;
                 return;
             }
@@ -687,7 +694,7 @@ mod tests {
         let (release, hang) = async_channel::bounded::<()>(1);
         archive.thread = Thread::start(move |job| {
             let outcome = match job {
-                Job::Write(_, _, bytes) => Outcome::Written(hang.recv_blocking().map_or(bytes, |()| 0)),
+                Job::Write(.., bytes) => Outcome::Written(hang.recv_blocking().map_or(bytes, |()| 0)),
                 Job::Query(..) => Outcome::Found(Some(Found::default())),
                 Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,

@@ -16,6 +16,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod import;
 mod limits;
+mod masking;
 mod messages;
 mod pages;
 mod reading;

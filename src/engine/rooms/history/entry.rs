@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::version::Version;
+use super::{mask::Mask, version::Version};
 use crate::{
     base::{
         features,
@@ -36,6 +36,8 @@ pub(crate) struct Entry {
     pub(super) author: Author,
     /// The hash of the subject if the message is retained, or else 0.
     pub(crate) subject: u64,
+    /// Whether `subject` is still [masked](super::mask), because the database had no key when it read the entry.
+    pub(crate) is_subject_masked: bool,
     /// Decides which retained value of the subject wins.
     pub(crate) version: Version,
     /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a
@@ -111,6 +113,7 @@ impl Entry {
             id: MessageId::default(),
             author,
             subject: 0,
+            is_subject_masked: false,
             version: Version::of(time, Version::default()),
             data: None,
             shed_bytes: 0,
@@ -169,6 +172,11 @@ impl Entry {
             self.data = version.data.clone();
             self.revision = version.revision;
         }
+    }
+
+    pub(crate) fn unmask_subject(&mut self, mask: Mask) {
+        self.subject = mask.remove(self.subject);
+        self.is_subject_masked = false;
     }
 
     pub(crate) fn run(&self) -> RunId {

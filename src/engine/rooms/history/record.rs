@@ -110,6 +110,8 @@ pub(crate) struct Extent {
     pub(crate) lacks_values: bool,
     /// Whether enough messages have arrived to extend the index of subjects.
     pub(crate) needs_indexing: bool,
+    /// Whether some rows may lack the room's [mask](super::mask), if it has one.
+    pub(crate) needs_masking: bool,
 }
 
 impl Extent {

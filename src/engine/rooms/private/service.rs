@@ -56,6 +56,7 @@ use crate::{
         rooms::{
             Settings,
             envelope::{self, OpenError},
+            history::mask::Mask,
         },
     },
     net::protocols::{StreamEvent, Streams},
@@ -167,6 +168,11 @@ impl PrivateRooms {
     /// room.
     pub(crate) fn meeting_point(&self, room: &Room) -> Option<Room> {
         base64::encode_url(self.known(room)?.id()).parse().ok()
+    }
+
+    /// Returns the key that hides the subjects of a room on the disk, or `None` for a public room.
+    pub(crate) fn mask(&self, room: &Room) -> Option<Mask> {
+        Some(Mask::new(self.known(room)?.id()))
     }
 
     /// Decrypts a message of a private room.

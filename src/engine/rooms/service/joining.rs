@@ -103,7 +103,7 @@ impl Rooms {
     fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
-        log.on_joined(room, is_private, membership.knows_private_room(room), clocks);
+        log.on_joined(room, is_private, membership.privacy(), clocks);
         rejoin_readers(room, &mut self.shared);
         self.shared.log.restore_from_memory(room, self.shared.membership.privacy(), &self.shared.clocks);
         self.sending.restore_staged(room, &mut self.shared, cx);

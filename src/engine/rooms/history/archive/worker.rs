@@ -14,6 +14,7 @@ use crate::{
     },
     engine::rooms::history::{
         database::Database,
+        mask::Mask,
         query::{Found, Query},
         record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
         sieve::{Codec, Shortcuts},
@@ -23,12 +24,14 @@ use crate::{
 /// A request to the thread. Each job is answered by one [`Answer`].
 pub(super) enum Job {
     /// Applies writes. The number is the memory that they take in the queue, which the answer returns.
-    Write(Room, Vec<Write>, usize),
+    Write(Room, Option<Mask>, Vec<Write>, usize),
     /// Commits the open transaction at this steady time.
     Commit(Steady),
-    Query(Room, Query, Shortcuts),
+    Query(Room, Option<Mask>, Query, Shortcuts),
     /// Extends the index of a room's subjects.
     Index(Room, Arc<dyn Codec>),
+    /// Masks some of the rows that a room has stored without its mask. The outcome is that of `Index`.
+    Mask(Room, Mask),
     /// Removes some expired messages.
     Tidy(ExpiryContext),
     /// Does nothing, so that the answer has a new [`Answer::queue_space`].
@@ -132,11 +135,14 @@ impl Worker {
     fn perform(&mut self, job: Job) -> Outcome {
         let skew = self.skew;
         match job {
-            Job::Write(room, mut writes, bytes) => {
+            Job::Write(room, mask, mut writes, bytes) => {
                 for write in &mut writes {
                     skew.write_to_database_clock(write);
                 }
-                self.change(|database| database.write(&room, writes));
+                self.change(|database| {
+                    database.set_mask(&room, mask);
+                    database.write(&room, writes)
+                });
                 Outcome::Written(bytes)
             }
             Job::Commit(steady) => {
@@ -148,11 +154,15 @@ impl Worker {
                 let has_space = self.change(|database| database.index(&room, &*codec)) == Some(true);
                 Outcome::Indexed { has_space }
             }
-            Job::Query(room, mut query, mut shortcuts) => {
+            Job::Mask(room, mask) => {
+                let has_space = self.change(|database| database.mask_stored_rows(&room, mask)) == Some(true);
+                Outcome::Indexed { has_space }
+            }
+            Job::Query(room, mask, mut query, mut shortcuts) => {
                 skew.query_to_database_clock(&mut query);
                 shortcuts.since = skew.convert_time(shortcuts.since);
                 Outcome::Found(
-                    self.query(&room, &query, &shortcuts).map(|found| skew.found_to_node_clock(found)),
+                    self.query(&room, mask, &query, &shortcuts).map(|found| skew.found_to_node_clock(found)),
                 )
             }
             Job::Tidy(tidy) => {
@@ -183,12 +193,19 @@ impl Worker {
 
     /// Runs a query. If it fails and opening the database again can help, it is repeated, so that a reader
     /// misses no messages.
-    fn query(&mut self, room: &Room, query: &Query, shortcuts: &Shortcuts) -> Option<Found> {
+    fn query(
+        &mut self,
+        room: &Room,
+        mask: Option<Mask>,
+        query: &Query,
+        shortcuts: &Shortcuts,
+    ) -> Option<Found> {
         let database = match &mut self.database {
             Some(database) if self.other_database.is_none() => database,
             // The history counts as empty if no database has been open yet, and otherwise as unreadable.
             _ => return self.closed_database.is_none().then(Found::default),
         };
+        database.set_mask(room, mask);
         let result = match *query {
             Query::FromOffset(from) if shortcuts.since > Steady::MIN => {
                 first_page_since(database, room, from, shortcuts)
@@ -212,7 +229,7 @@ impl Worker {
             }
             result => result.err().unwrap_or(error).to_string(),
         });
-        self.query(room, query, shortcuts)
+        self.query(room, mask, query, shortcuts)
     }
 
     /// Applies a change, and records its error as the failure. After a failure nothing is changed, since it

@@ -9,6 +9,7 @@ use std::{cell::RefCell, path::Path, time::Duration};
 use super::{
     failure::{Failure, Result},
     limits,
+    masking::ALL_MASKED,
     rows::{DamagedRow, KINDS, RoomId, ShareId, decode_record, encode_record},
     sql::{Sql, value_of},
     subjects::BLOCK_MESSAGES,
@@ -26,6 +27,7 @@ use crate::{
             Ledger,
             undelivered::{StoredMessage, Undelivered},
         },
+        mask::Mask,
         record::{Extent, Trace},
     },
 };
@@ -77,6 +79,8 @@ pub(super) struct Metadata {
     pub(super) damaged_rows: RefCell<Vec<DamagedRow>>,
     /// Where expiry continues behind the undelivered messages that it has skipped. It is not stored.
     pub(super) skipped: Skipped,
+    /// The private room that is being read or written, and its mask. It is not stored.
+    pub(super) mask: Option<(Room, Mask)>,
 }
 
 /// The options and counters that apply to all rooms.
@@ -172,6 +176,12 @@ pub(super) struct Tally {
     /// The number of blocks that the index of subjects has passed. See `subjects.rs`.
     #[prost(int64, tag = "21")]
     pub(super) indexed_blocks: i64,
+    /// The key of the first row whose subject may not be masked. See `masking.rs`.
+    #[prost(int64, tag = "22")]
+    pub(super) masked_until: i64,
+    /// Whether the room has ever had a row with a masked subject.
+    #[prost(bool, tag = "23")]
+    pub(super) has_masked_rows: bool,
 }
 
 /// The number and size of the messages of one class of one author.
@@ -305,8 +315,8 @@ impl Metadata {
         self.rooms.values().any(Tally::has_waiting)
     }
 
-    /// Resets the counts of messages, of indexed blocks and of empty runs, so that a rebuild can count them
-    /// again. Returns all rooms.
+    /// Resets the counts of messages and of empty runs, and the progress of indexing and masking, for a
+    /// rebuild. Returns all rooms.
     pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
         self.globals.empty_runs = 0;
         self.is_changed = true;
@@ -318,6 +328,7 @@ impl Metadata {
             tally.recent_shares = Vec::new();
             tally.oldest_ms = None;
             tally.indexed_blocks = 0;
+            tally.masked_until = 0;
         }
         rooms
     }
@@ -342,9 +353,17 @@ impl Metadata {
             // The IDs are sorted, so the first one that differs from its position follows a free ID.
             let consecutive_ids = self.rooms.keys().zip(1..).take_while(|(id, nth)| *id == nth).count();
             let id = 1 + consecutive_ids as RoomId;
-            self.tally_mut(id).name = room.as_str().into();
+            let tally = self.tally_mut(id);
+            tally.name = room.as_str().into();
+            tally.masked_until = ALL_MASKED;
             id
         })
+    }
+
+    /// Returns the mask of a room, if it is private and is the one being read or written.
+    pub(super) fn mask(&self, room: RoomId) -> Option<Mask> {
+        let (name, mask) = self.mask.as_ref()?;
+        (self.tally(room).name == name.as_str()).then_some(*mask)
     }
 
     /// Returns the tally of a room. Panics unless the ID comes from this metadata.
@@ -478,6 +497,7 @@ impl Tally {
             dropped_queued_messages: self.dropped_queued_messages,
             lacks_values: self.lacks_values,
             needs_indexing: self.has_unindexed_block(),
+            needs_masking: self.masked_until != ALL_MASKED,
         }
     }
 

@@ -55,11 +55,11 @@ pub(super) const NAME: &str = "history.db";
 /// SQLite's `application_id`.
 pub(super) const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
 
-/// SQLite's `user_version` of a file with an index of subjects. A program that did not know the index would let
-/// it go stale.
+/// SQLite's `user_version` of a file with an index of subjects, or with masked subjects. A program that did not
+/// know them would let the index go stale, and mistake the subjects.
 pub(super) const VERSION: u64 = 2;
 
-/// The `user_version` of a file that has only the tables of `schema.sql`.
+/// The `user_version` of a file that has neither.
 const UNINDEXED_VERSION: u64 = 1;
 
 /// The values of `f_type` in statfs(2) for vfat and exFAT.
@@ -67,6 +67,11 @@ const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
 
 /// The value of `f_type` for tmpfs.
 const TMPFS_TYPE: i128 = 0x0102_1994;
+
+/// Gives the file [`VERSION`], within the open transaction.
+pub(super) fn raise_version(sql: &Sql<'_>) -> Result<()> {
+    sql.pragma(&format!("user_version={VERSION}")).map(drop)
+}
 
 /// The connection to the database, and the state of its files.
 pub(super) struct File {

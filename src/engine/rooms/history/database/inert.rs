@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    mask::Mask,
     query::{Found, Query},
     record::{ExpiryContext, Extent, Identify, Import, Opened, Trace, Write},
     sieve::{Codec, Sieve},
@@ -86,6 +87,14 @@ impl Database {
     }
 
     pub(crate) fn index(&mut self, _: &Room, _: &dyn Codec) -> io::Result<bool> {
+        match *self {}
+    }
+
+    pub(crate) fn set_mask(&mut self, _: &Room, _: Option<Mask>) {
+        match *self {}
+    }
+
+    pub(crate) fn mask_stored_rows(&mut self, _: &Room, _: Mask) -> io::Result<bool> {
         match *self {}
     }
 

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `seq` | The room, a [lane](LANES), and a count of arrivals. A lane expires in this order, without an index. |
 //! | `kind` | Flags that partition the index `by_time`, so that it also finds chat and unnumbered messages. |
-//! | `wall` | Unused, and null in new rows. Dropping it would rewrite every stored history. |
+//! | `wall` | [`MASKED`] if `subject` is. Otherwise null, or in old rows a time that is not used. |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
 //! | `version` | The version of a retained value. For an edited or deleted message, the negative of its revision. |
@@ -57,13 +57,17 @@ pub(super) const ANY_KIND: i64 = 0;
 /// messages go to the lanes 0 and `NOT_CHAT`. Stored ones can be in the other two, which have the same rules.
 pub(super) const LANES: Range<i64> = 0..4;
 
+/// The value of `wall` in a row whose subject is masked. It takes as little space as null.
+pub(super) const MASKED: i64 = 1;
+
 /// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
 const ARRIVAL_BITS: u32 = 44;
 
 /// The indices of the columns of `messages` and `retained`, as `schema.sql` lists them.
 #[derive(Clone, Copy)]
 pub(super) enum Column {
-    Size = 5,
+    Wall = 4,
+    Size,
     Time,
     Id,
     Share,
@@ -214,13 +218,13 @@ impl View<'_, '_> {
 
     /// Like [`Self::message`], but reads the envelope only if `with_data` is set.
     ///
-    /// The query without the envelope selects zeros for five columns, so that `decode` finds each
+    /// The query without the envelope selects zeros for four columns, so that `decode` finds each
     /// field at its usual index.
     pub(super) fn read_message(&self, room: RoomId, seq: i64, with_data: bool) -> Result<Option<Entry>> {
         let text = if with_data {
             "SELECT * FROM messages WHERE seq = ?"
         } else {
-            "SELECT seq, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
+            "SELECT seq, 0, 0, 0, wall, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
              arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
         };
         let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
@@ -234,6 +238,11 @@ impl View<'_, '_> {
         let mut entry = self.report_if_damaged(entry, || DamagedRow::of(room, row))?;
         if entry.data.is_some() && self.metadata.tally(room).is_denied(entry.author as ShareId) {
             entry.data = None;
+        }
+        if entry.is_subject_masked
+            && let Some(mask) = self.metadata.mask(room)
+        {
+            entry.unmask_subject(mask);
         }
         Some(entry)
     }
@@ -283,6 +292,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         id,
         author: integer(Column::Share)? as Author,
         subject,
+        is_subject_masked: integer(Column::Wall) == Some(MASKED),
         version: Version(version as u64),
         data,
         shed_bytes: 0,

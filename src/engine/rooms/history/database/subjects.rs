@@ -160,7 +160,8 @@ impl Writer<'_> {
             return Ok(false);
         }
         if block == 0 {
-            self.sql.batch(&format!("{SCHEMA}; PRAGMA user_version={}", file::VERSION))?;
+            self.sql.batch(SCHEMA)?;
+            file::raise_version(&self.sql)?;
         }
         if let Some(sealed) = sealed {
             self.sql

@@ -5,6 +5,7 @@ mod costs;
 mod disks;
 mod files;
 mod imports;
+mod masks;
 mod model;
 mod rebuilds;
 mod subjects;

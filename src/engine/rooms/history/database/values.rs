@@ -45,7 +45,7 @@ impl View<'_, '_> {
         let text = if allowance.has_all_envelopes {
             "SELECT * FROM retained WHERE room = ?"
         } else {
-            "SELECT 0, 0, 0, 0, 0, size, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
+            "SELECT 0, 0, 0, 0, wall, size, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
              arrived, turn, origin, start, version, CASE WHEN large THEN data END FROM retained WHERE room = ?"
         };
         let mut values = Vec::new();
@@ -83,6 +83,11 @@ impl View<'_, '_> {
     /// Reads the retained value of a subject. Returns `None` if there is none, or if it is damaged.
     fn value(&self, room: RoomId, subject: u64) -> Result<Option<Entry>> {
         let text = "SELECT * FROM retained WHERE room = ? AND subject = ?";
-        Ok(self.sql.first(text, &[&room, &(subject as i64)], |row| Ok(self.entry(room, row)))?.flatten())
+        for subject in self.subject_columns(room, subject) {
+            if let Some(entry) = self.sql.first(text, &[&room, &subject], |row| Ok(self.entry(room, row)))? {
+                return Ok(entry);
+            }
+        }
+        Ok(None)
     }
 }

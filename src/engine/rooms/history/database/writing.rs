@@ -51,16 +51,19 @@ impl<'sql> Writer<'sql> {
                 }
                 Write::Offset(time, id, offset) => self.set_offset(room, time, &id, offset)?,
                 Write::Retain(entry) => {
-                    let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
                     // A full history still accepts a value that is no larger than the one that it replaces.
-                    let stored_size = self.sql.number(text, &[&room, &(entry.subject as i64)])?;
+                    let stored_size = self.value_size(room, entry.subject)?;
                     if stored_size.is_none_or(|stored_size| stored_size < entry.size() as i64) {
                         self.make_space(entry.size())?;
                     }
                     let is_imported = false;
                     self.retain(room, &entry, is_imported)?;
                 }
-                Write::Release(subject) => self.release(room, subject as i64)?,
+                Write::Release(subject) => {
+                    for subject in self.view().subject_columns(room, subject) {
+                        self.release(room, subject)?;
+                    }
+                }
                 Write::Run(run) => {
                     let stored = self.view().run(room, run.id())?;
                     if stored.is_none() {
@@ -149,8 +152,22 @@ impl<'sql> Writer<'sql> {
         )
     }
 
+    /// Returns the size of a subject's retained value, if it has one.
+    fn value_size(&self, room: RoomId, subject: u64) -> Result<Option<i64>> {
+        let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
+        let columns = self.view().subject_columns(room, subject);
+        columns
+            .map(|subject| self.sql.number(text, &[&room, &subject]))
+            .find_map(Result::transpose)
+            .transpose()
+    }
+
     /// Stores a retained value.
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
+        // The statement replaces only a row that has the subject in the same form.
+        for unmasked in self.view().subject_columns(room, entry.subject).skip(1) {
+            self.release(room, unmasked)?;
+        }
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)
     }
@@ -161,18 +178,19 @@ impl<'sql> Writer<'sql> {
         let Entry { place, said, arrived, .. } = entry;
         let start = self.metadata.globals.start_number;
         let shown = signed(entry.shown_ms());
+        let (wall, subject) = self.store_subject(room, entry.subject)?;
         // The values are in the order of the columns in `schema.sql`.
         let values = rusqlite::params![
             first_column,
             room,
             kind_of(entry),
             shown,
-            rusqlite::types::Null,
+            wall,
             entry.data.as_ref().map(|data| data.len() as i64),
             time_column(entry.time),
             entry.id,
             entry.author as ShareId,
-            entry.subject as i64,
+            subject,
             place.run as i64,
             place.number,
             entry.messages,
@@ -194,7 +212,7 @@ impl<'sql> Writer<'sql> {
         Ok(())
     }
 
-    /// Removes the retained value of a subject.
+    /// Removes the retained value that has this value in its column `subject`.
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
         self.space.count_changed_row(0);
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
@@ -222,7 +240,13 @@ impl<'sql> Writer<'sql> {
         if subject != 0 {
             let text = "UPDATE retained SET turn = ?, origin = ?, start = ? \
                         WHERE room = ? AND subject = ? AND id = ? AND turn IS NULL";
-            self.sql.change(text, &[&offset, &origin, &start, &room, &subject, id])?;
+            // The value may have been masked before the message.
+            let masked = self.metadata.mask(room).map(|mask| mask.apply(subject as u64) as i64);
+            for subject in [subject].into_iter().chain(masked) {
+                if self.sql.change(text, &[&offset, &origin, &start, &room, &subject, id])? {
+                    break;
+                }
+            }
         }
         Ok(())
     }

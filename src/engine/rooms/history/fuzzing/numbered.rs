@@ -13,7 +13,7 @@ use crate::{
 /// messages that were offered.
 pub(crate) fn part(input: &[u8]) -> bool {
     let ledger = Ledger::restore(Counts::default(), input, Vec::new());
-    assert_eq!(ledger.writes(Counts::default()).count(), 1);
+    assert_eq!(ledger.writes(Counts::default(), None).count(), 1);
     let (request, runs) = (numbers::decode_request(input, &ledger, 0), numbers::decode_runs(input, 0));
     let wants = numbers::wants(&runs, 1000, &|_| Interest {
         received_messages: None,

@@ -8,12 +8,15 @@
 //! together with the messages.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
-use crate::base::{
-    hash::sha256,
-    model::{
-        cursor::{Author, Mark},
-        leaf,
+use crate::{
+    base::{
+        hash::sha256,
+        model::{
+            cursor::{Author, Mark},
+            leaf,
+        },
     },
+    engine::rooms::history::mask::Mask,
 };
 
 /// The link state of one room, at a hub or at a leaf.
@@ -114,6 +117,9 @@ pub(crate) struct LinkProgress {
     /// The number of gaps from the other end that this node has stored.
     #[prost(uint32, tag = "21")]
     pub(crate) stored_gaps: u32,
+    /// The form in which a private room stores `scope`.
+    #[prost(fixed64, optional, tag = "22")]
+    masked_scope: Option<u64>,
 }
 
 /// A gap that was sent, but is not confirmed yet. A gap takes no offset, so a mark cannot show whether the
@@ -183,6 +189,29 @@ impl LeafLinkStates {
         let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
         leaf::is_downward(subject)
             && self.links.iter().any(|link| scope.is_none_or(|scope| scope == link.scope))
+    }
+
+    /// Converts the hashes of prefixes to their stored form.
+    pub(super) fn apply_mask(&mut self, mask: Mask) {
+        for link in self.links.iter_mut().filter(|link| link.scope != 0) {
+            link.masked_scope = Some(mask.apply(link.scope.into()));
+            link.scope = 0;
+        }
+        if let Some(prefixes) = &mut self.prefixes {
+            prefixes.apply_mask(mask);
+        }
+    }
+
+    /// Reverses [`Self::apply_mask`].
+    pub(super) fn remove_mask(&mut self, mask: Mask) {
+        for link in &mut self.links {
+            if let Some(scope) = link.masked_scope.take().and_then(|scope| mask.remove_from_short(scope)) {
+                link.scope = scope;
+            }
+        }
+        if let Some(prefixes) = &mut self.prefixes {
+            prefixes.remove_mask(mask);
+        }
     }
 
     fn find(&self, peer: Author) -> Result<usize, usize> {

@@ -8,7 +8,9 @@
 
 use std::ops::Range;
 
-/// Maximum number of prefixes that a hub remembers for each room. Each commit stores 4 bytes for each, and a
+use crate::engine::rooms::history::mask::Mask;
+
+/// Maximum number of prefixes that a hub remembers for each room. Each commit stores 8 bytes for each, and a
 /// home uses about ten.
 const MAX_PREFIXES: usize = 4096;
 
@@ -24,6 +26,9 @@ pub(crate) struct UsedPrefixes {
     search_from: u64,
     #[prost(uint64, tag = "3")]
     search_end: u64,
+    /// The form in which a private room stores `keys`.
+    #[prost(fixed64, repeated, tag = "4")]
+    masked_keys: Vec<u64>,
 }
 
 impl UsedPrefixes {
@@ -35,6 +40,16 @@ impl UsedPrefixes {
             self.keys.remove(0);
         }
         self.keys.push(key as u32);
+    }
+
+    /// Converts the keys to their stored form.
+    pub(super) fn apply_mask(&mut self, mask: Mask) {
+        self.masked_keys.extend(self.keys.drain(..).map(|key| mask.apply(key.into())));
+    }
+
+    /// Reverses [`Self::apply_mask`].
+    pub(super) fn remove_mask(&mut self, mask: Mask) {
+        self.keys.extend(self.masked_keys.drain(..).filter_map(|key| mask.remove_from_short(key)));
     }
 
     pub(crate) fn contains(&self, key: u64) -> bool {

@@ -8,6 +8,7 @@ use crate::{
     base::model::dating::Steady,
     engine::rooms::history::{
         limits,
+        mask::Mask,
         record::Write,
         run_order::RunOrder,
         runs::{Run, RunId},
@@ -123,6 +124,12 @@ impl Ledger {
         ledger
     }
 
+    /// Recovers the hashes of subject prefixes in a restored ledger of a private room.
+    pub(crate) fn remove_mask(&mut self, mask: Mask) {
+        self.leaf_links.remove_mask(mask);
+        self.undelivered.remove_mask(mask);
+    }
+
     /// Returns the record of undelivered messages in a stored state.
     pub(crate) fn undelivered_of(state: &[u8]) -> Undelivered {
         UndeliveredOfState::decode(state).unwrap_or_default().undelivered
@@ -220,9 +227,9 @@ impl Ledger {
     }
 
     /// Returns the writes that store what has changed since the ledger had the counts `since`.
-    pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
+    pub(crate) fn writes(&self, since: Counts, mask: Option<Mask>) -> impl Iterator<Item = Write> {
         let starts = self.earlier_starts.iter().copied().chain([(self.id, self.counts)]);
-        let state = State {
+        let mut state = State {
             starts: starts.flat_map(|(id, counts)| [id, counts.length, counts.changes]).collect(),
             checkpoints: self.checkpoints.iter().flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),
             joined: self.joined.map(|(steady, _)| steady),
@@ -238,6 +245,12 @@ impl Ledger {
             run_order: self.run_order.encode(&self.beginnings()),
             edit_search_from_ms: self.edit_search_from_ms,
         };
+        if let Some(mask) = mask {
+            state.leaf_links.apply_mask(mask);
+            if let Some(undelivered) = &mut state.undelivered {
+                undelivered.apply_mask(mask);
+            }
+        }
         let Counts { length, changes } = self.counts;
         // A goodbye, which reports the end of a run, changes the run without taking an offset.
         let runs = self

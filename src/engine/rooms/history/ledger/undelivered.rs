@@ -21,7 +21,7 @@ use crate::{
         cursor::Author,
         dating::{LONGEST, Steady},
     },
-    engine::rooms::history::Entry,
+    engine::rooms::history::{Entry, mask::Mask},
 };
 
 /// Maximum number of ranges with commands, at about 16 bytes each in every commit. Beyond this number the
@@ -109,6 +109,9 @@ struct CommandSpan {
     /// The [scope](LinkProgress::scope) of the leaf that the commands are for, or `None` for any leaf.
     #[prost(fixed32, optional, tag = "3")]
     scope: Option<u32>,
+    /// The form in which a private room stores `scope`.
+    #[prost(fixed64, optional, tag = "4")]
+    masked_scope: Option<u64>,
 }
 
 impl Undelivered {
@@ -172,6 +175,21 @@ impl Undelivered {
         self.commands.iter().any(|span| span.overlaps(offsets) && is_addressed(span))
     }
 
+    /// Converts the scopes to their stored form.
+    pub(super) fn apply_mask(&mut self, mask: Mask) {
+        for span in &mut self.commands {
+            span.masked_scope = span.scope.take().map(|scope| mask.apply(scope.into()));
+        }
+    }
+
+    /// Reverses [`Self::apply_mask`].
+    pub(super) fn remove_mask(&mut self, mask: Mask) {
+        for span in &mut self.commands {
+            span.scope =
+                span.scope.or(span.masked_scope.take().and_then(|scope| mask.remove_from_short(scope)));
+        }
+    }
+
     /// Returns when this node wrote the first message that it keeps for other members.
     pub(crate) fn kept_since(&self) -> Option<Steady> {
         self.periods().map(|period| period.first).chain(self.outbox_since).min()
@@ -209,13 +227,13 @@ impl Undelivered {
     /// Records a command for the leaves with this scope, or else for all leaves.
     pub(crate) fn add_command(&mut self, offsets: Range<u64>, scope: Option<u32>, links: &LeafLinkStates) {
         if let Some(last) = self.commands.last_mut()
-            && last.scope == scope
+            && (last.scope, last.masked_scope) == (scope, None)
             && last.end >= offsets.start
         {
             last.end = last.end.max(offsets.end);
             return;
         }
-        self.commands.push(CommandSpan { start: offsets.start, end: offsets.end, scope });
+        self.commands.push(CommandSpan { start: offsets.start, end: offsets.end, scope, masked_scope: None });
         if self.commands.len() > MAX_COMMAND_SPANS || self.commands.len().is_multiple_of(SPANS_PER_REVIEW) {
             self.drop_acknowledged_commands(links);
             while self.commands.len() > MAX_COMMAND_SPANS - SPANS_PER_REVIEW {
@@ -304,8 +322,9 @@ impl Undelivered {
         let first = &mut self.commands[at - 1];
         first.start = first.start.min(second.start);
         first.end = first.end.max(second.end);
-        if first.scope != second.scope {
+        if (first.scope, first.masked_scope) != (second.scope, second.masked_scope) {
             first.scope = None;
+            first.masked_scope = None;
         }
     }
 }

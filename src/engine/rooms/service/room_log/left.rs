@@ -85,10 +85,11 @@ impl RoomLog {
         &mut self,
         room: &Room,
         is_private: bool,
+        privacy: &Privacy,
         now: Instant,
     ) -> Option<Ledger> {
         if let Some(store) = self.store_mut() {
-            return store.on_joined(room, is_private, now);
+            return store.on_joined(room, is_private, privacy, now);
         }
         let at = self.left.ledgers.iter().position(|(other, _)| other == room)?;
         let (_, ledger) = self.left.ledgers.remove(at);

@@ -27,7 +27,7 @@ use crate::{
             },
             limits::GOSSIP_SPREAD_TIME,
             order::Order,
-            service::clocks::Clocks,
+            service::{clocks::Clocks, privacy::Privacy},
         },
     },
 };
@@ -98,19 +98,18 @@ impl RoomLog {
         }
     }
 
-    /// Sets up the log of a room that was just joined. `has_key` is set if the node has a key or an
-    /// invitation for the room.
-    pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
+    /// Sets up the log of a room that was just joined.
+    pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, privacy: &Privacy, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
         let mut order = Order::new(clocks.steady(), clocks.now());
         let now = clocks.now();
         order.listening.local = Some(self.local);
         // Delete the history of a public room of the same name, so that it is not sent to the private room's
         // members.
-        if has_key && self.has_left_public(room) {
+        if privacy.private_rooms.has(room) && self.has_left_public(room) {
             self.forget(room, now);
         }
-        let ledger = self.take_parked_ledger(room, is_private, now);
+        let ledger = self.take_parked_ledger(room, is_private, privacy, now);
         let has_stayed = ledger.is_some();
         if let Some(ledger) = ledger {
             order.ledger = ledger;

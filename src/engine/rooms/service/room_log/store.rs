@@ -35,6 +35,7 @@ use crate::{
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
                 log::Storage,
+                mask::Mask,
                 query::Query,
                 record::{Import, Opened, StoredRoom, Write},
             },
@@ -192,6 +193,9 @@ impl Store {
         let StoredRoom { room, length, changes, .. } = stored;
         let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
         ledger.disk_floors = stored.floors;
+        if let Some(mask) = self.update_mask(&room, privacy) {
+            ledger.remove_mask(mask);
+        }
         // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy
         // in memory.
         let (arrived_again, without_offset): (Vec<Entry>, Vec<Entry>) = stored
@@ -218,6 +222,16 @@ impl Store {
         }
     }
 
+    /// Gives the archive the mask of a room, and returns it. Only a private room that this node knows has one.
+    fn update_mask(&mut self, room: &Room, privacy: &Privacy) -> Option<Mask> {
+        let mask = privacy.private_rooms.mask(room);
+        match mask {
+            Some(mask) => _ = self.archive.masks.insert(room.clone(), mask),
+            None => _ = self.archive.masks.remove(room),
+        }
+        mask
+    }
+
     pub(super) fn set_lacks_values(&mut self, room: &Room, lacks_values: bool) {
         self.rooms_lacking_values.retain(|other| other != room);
         if lacks_values {
@@ -231,7 +245,13 @@ impl Store {
         if let Some(bytes) = self.archive.max_retained_bytes {
             history.set_storage(Storage::Disk(bytes));
         }
-        for stored in values {
+        let mask = self.archive.masks.get(room).copied();
+        for mut stored in values {
+            if stored.is_subject_masked
+                && let Some(mask) = mask
+            {
+                stored.unmask_subject(mask);
+            }
             match stored.data.as_ref().map(|data| decode_for_import(privacy, room, data, &mut |_| {})) {
                 Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
                     entry.said = stored.said;
@@ -240,6 +260,9 @@ impl Store {
                     history.retain_stored(room, entry);
                 }
                 Some(Import::Later) => {
+                    self.keyless_values.get_or_insert(room.clone(), Vec::new()).push(stored)
+                }
+                None if stored.is_shed() && stored.is_subject_masked => {
                     self.keyless_values.get_or_insert(room.clone(), Vec::new()).push(stored)
                 }
                 None if stored.is_shed()
@@ -291,8 +314,20 @@ impl Store {
     }
 
     /// Handles the joining of a room. Returns the room's ledger, if the disk has one.
-    pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
-        let ledger = self.parked_ledgers.remove(room);
+    pub(super) fn on_joined(
+        &mut self,
+        room: &Room,
+        is_private: bool,
+        privacy: &Privacy,
+        now: Instant,
+    ) -> Option<Ledger> {
+        let mut ledger = self.parked_ledgers.remove(room);
+        // The room may not have been known when the disk was read.
+        if let Some(mask) = self.update_mask(room, privacy)
+            && let Some(ledger) = &mut ledger
+        {
+            ledger.remove_mask(mask);
+        }
         // A private room that is new to the disk keeps its chat for ever, if the settings ask for that and
         // set no age limit.
         let keeps_chat_forever = self.archive.keep.keeps_conversations && self.archive.keep.age.is_none();
@@ -321,6 +356,7 @@ impl Store {
         self.parked_ledgers.remove(room);
         self.unjoined_entries.remove(room);
         self.keyless_values.remove(room);
+        self.archive.masks.remove(room);
         self.uncommitted_replacements.retain(|(other, _)| other != room);
         self.rooms_keeping_chat.retain(|other| other != room);
         self.set_lacks_values(room, false);

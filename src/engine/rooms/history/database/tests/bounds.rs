@@ -186,7 +186,7 @@ fn queue_of_first_author() -> Vec<Write> {
     let mut ledger = Ledger::new();
     ledger.undelivered.author = message(0, 0, 0).author();
     ledger.undelivered.add_own(0);
-    ledger.writes(Counts::default()).chain([Write::HasQueue(true)]).collect()
+    ledger.writes(Counts::default(), None).chain([Write::HasQueue(true)]).collect()
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn expiry_passes_undelivered_messages_once_and_takes_them_after_their_delivery()
     STEPS.take();
     database.tidy_all(4 * DAY + 1, None);
     assert!(STEPS.take() < 1000);
-    database.put(&den(), Ledger::new().writes(Counts::default()));
+    database.put(&den(), Ledger::new().writes(Counts::default(), None));
     database.tidy_all(6 * DAY, None);
     assert_eq!(database.numbers(), [0; 0]);
 }
