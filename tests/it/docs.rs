@@ -8,6 +8,9 @@ use std::{
 
 const INDEX: &str = "docs/README.md";
 
+/// The pages beside CONTRIBUTING.md that describe the code.
+const FOR_CONTRIBUTORS: [&str; 2] = ["ARCHITECTURE.md", "DEVELOPMENT.md"];
+
 #[test]
 fn links_and_anchors_lead_somewhere() {
     let mut broken = Vec::new();
@@ -57,7 +60,10 @@ fn pages_that_other_files_name_exist() {
 #[test]
 fn sources_that_the_manual_names_exist() {
     let mut missing = Vec::new();
-    for page in pages().iter().filter(|page| page.starts_with("docs")) {
+    let mut pages = pages();
+    pages.retain(|page| page.starts_with("docs"));
+    pages.extend(FOR_CONTRIBUTORS.map(PathBuf::from));
+    for page in &pages {
         let text = read(page);
         let is_source = |word: &&str| word.starts_with("src/") || word.contains('/') && word.ends_with(".rs");
         let exists = |path: &&str| ["", "src"].iter().any(|dir| root().join(dir).join(path).exists());
