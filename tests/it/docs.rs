@@ -9,7 +9,7 @@ use std::{
 const INDEX: &str = "docs/README.md";
 
 /// The pages beside CONTRIBUTING.md that describe the code.
-const FOR_CONTRIBUTORS: [&str; 2] = ["ARCHITECTURE.md", "DEVELOPMENT.md"];
+const FOR_CONTRIBUTORS: [&str; 3] = ["ARCHITECTURE.md", "DEVELOPMENT.md", "WIRE.md"];
 
 #[test]
 fn links_and_anchors_lead_somewhere() {
@@ -75,7 +75,7 @@ fn sources_that_the_manual_names_exist() {
 
 #[test]
 fn the_test_vector_is_that_of_the_code() {
-    let page = read("docs/design/protocol.md");
+    let page = read("WIRE.md");
     let block = page.split("```hex").nth(1).and_then(|rest| rest.split("```").next());
     let vector: String = block.expect("a block of hex").split_whitespace().collect();
     let literals: String =

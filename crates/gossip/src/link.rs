@@ -10,7 +10,7 @@
 //! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`], which
 //! shows that it may read the topic. The caller supplies an [`Abridger`] for each topic, which makes the
 //! proofs and splits messages into the parts that repeat and those that do not. warren's
-//! `docs/design/gossip.md` specifies the format.
+//! `WIRE.md` specifies the format.
 
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]
