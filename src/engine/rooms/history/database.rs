@@ -316,7 +316,7 @@ impl Database {
             if !self.file.is_in_place() {
                 return Err(Failure::Gone);
             }
-            self.file.connection.execute_batch("BEGIN")?;
+            Sql::new(&self.file.connection).each("BEGIN", &[], &mut |_| Ok(true))?;
             self.space.on_begun(&self.file, self.metadata.size_limit())?;
         }
         Ok(())

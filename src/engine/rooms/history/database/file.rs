@@ -42,6 +42,9 @@ const DISK_BYTES: u64 = 1 << 30;
 /// KiB of SQLite's page cache: enough for the upper levels of all indexes, and a transaction.
 const CACHE_KIB: u64 = 1024;
 
+/// The number of prepared statements that are kept, at a few kB each: those of a commit, and of a reader.
+const CACHED_STATEMENTS: usize = 32;
+
 /// The factor by which the write-ahead log may exceed its limit while a backup copies the main file. Its
 /// index then takes 512 KiB of memory.
 const BACKUP_WAL_FACTOR: u64 = 16;
@@ -118,6 +121,7 @@ impl File {
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         // Without this, new parameter values can make SQLite prepare a statement again.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+        connection.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
         connection.busy_timeout(LOCK_PATIENCE)?;
         let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
         let file = File {
@@ -252,7 +256,7 @@ impl File {
         if is_backup_running != self.is_checkpoint_suspended.get() {
             self.suspend_checkpoints(is_backup_running)?;
         }
-        Sql::new(&self.connection).batch("COMMIT")
+        Sql::new(&self.connection).each("COMMIT", &[], &mut |_| Ok(true))
     }
 
     pub(super) fn owes_checkpoint(&self) -> bool {

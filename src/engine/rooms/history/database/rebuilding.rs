@@ -151,7 +151,6 @@ fn copy_intact_rows(
     let bytes = if twice_old_size > file::default_size_limit(path) { Some(twice_old_size) } else { None };
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
     new.metadata = Metadata::load(&sql, if has_globals { DiskKeep::default() } else { cautious }, new_path)?;
-    drop(sql);
     let old_count = new.metadata.message_count();
     recount(&mut new.writer(), identify)?;
     new.file.connection.execute_batch("COMMIT")?;

@@ -1,25 +1,22 @@
-//! A thin layer over rusqlite that runs statements, and prepares each only once for as long as an `Sql`
-//! lives. rusqlite's own cache needs a feature that its older versions lack.
+//! A thin layer over rusqlite that runs statements from the connection's cache.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
-use rusqlite::{Connection, Row, Statement, ToSql, types::FromSql};
+use rusqlite::{Connection, Row, ToSql, types::FromSql};
 
 use super::failure::{Failure, Result};
 
 pub(super) type Values<'a> = &'a [&'a dyn ToSql];
 
-/// A connection with a cache of prepared statements.
+/// A connection, and whether its statements have changed a row.
 pub(super) struct Sql<'a> {
     connection: &'a Connection,
-    /// The statements, each identified by the address of its text.
-    prepared: RefCell<Vec<(&'static str, Statement<'a>)>>,
     has_changed: Cell<bool>,
 }
 
 impl<'a> Sql<'a> {
     pub(super) fn new(connection: &'a Connection) -> Self {
-        Sql { connection, prepared: RefCell::default(), has_changed: Cell::new(false) }
+        Sql { connection, has_changed: Cell::new(false) }
     }
 
     /// Runs a statement, and calls `visit` for each row until it returns `false`. `visit` may run other
@@ -30,11 +27,7 @@ impl<'a> Sql<'a> {
         values: Values<'_>,
         visit: &mut dyn FnMut(&Row<'_>) -> Result<bool>,
     ) -> Result<()> {
-        let at = self.prepared.borrow().iter().rposition(|(known, _)| std::ptr::eq(*known, text));
-        let mut statement = match at {
-            Some(at) => self.prepared.borrow_mut().swap_remove(at).1,
-            None => self.connection.prepare(text)?,
-        };
+        let mut statement = self.connection.prepare_cached(text)?;
         let mut rows = statement.query(values)?;
         while let Some(row) = rows.next()?
             && visit(row)?
@@ -42,7 +35,6 @@ impl<'a> Sql<'a> {
         drop(rows);
         #[cfg(test)]
         super::tests::count_steps(&statement);
-        self.prepared.borrow_mut().push((text, statement));
         Ok(())
     }
 
