@@ -33,11 +33,8 @@ use crate::{
         model::Room,
         standard_streams::{print_error, waiting},
     },
-    engine::blobs::limits::PAYLOAD_PATIENCE_MOST,
+    engine::{api::limits::HISTORY_SHOWN_MOST, blobs::limits::PAYLOAD_PATIENCE_MOST},
 };
-
-/// Number of messages per page of `warren export`. The node reads this many in one slice of a search.
-const EXPORT_MESSAGES: usize = 250;
 
 const MESSAGES: &str = "messages.jsonl";
 const ATTACHMENTS: &str = "attachments";
@@ -201,9 +198,10 @@ impl Export {
     }
 }
 
-/// Returns the command that lists one page of messages.
+/// Returns the command that lists one page of messages. It is as large as possible, since the node reads the
+/// messages behind the end of each page twice.
 fn page_request() -> Object {
-    Object::command("search").flag("all", true).number("limit", EXPORT_MESSAGES)
+    Object::command("search").flag("all", true).number("limit", HISTORY_SHOWN_MOST)
 }
 
 fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlError> {
