@@ -104,12 +104,9 @@ impl RequestStream {
     /// that went ahead into that link would have an unknown outcome.
     async fn wait_for_absent_peer(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let Some(opening) = self.opening.take_if(|_| self.is_absent && !self.was_kept) else { return Ok(()) };
-        let answer = timeout(request.time_left(), opening.recv()).await;
-        let reason = self.failure.get().unwrap_or(Reason::TimedOut);
-        match answer {
-            Some(Ok(Ok(_))) => Ok(()),
-            Some(Ok(Err(refusal))) => Err(RequestError::NotHandled { reason, why: refusal.to_string() }),
-            Some(Err(_)) | None => Err(not_handled(reason)),
+        match timeout(request.time_left(), opening.recv()).await.and_then(Result::ok) {
+            Some(Ok(_)) => Ok(()),
+            answer => Err(self.opening_error(answer, Reason::TimedOut)),
         }
     }
 
@@ -178,7 +175,12 @@ impl RequestStream {
             Some(opening) if !self.was_kept => opening.recv().await.ok(),
             _ => None,
         };
-        let reason = self.failure.get().unwrap_or(Reason::Lost);
+        self.opening_error(answer, Reason::Lost)
+    }
+
+    /// Converts the node's answer to the opening to an error. `otherwise` is the reason if the channel has none.
+    fn opening_error(&self, answer: Option<Result<Answer, Refusal>>, otherwise: Reason) -> RequestError {
+        let reason = self.failure.get().unwrap_or(otherwise);
         match answer {
             Some(Err(refusal)) => RequestError::NotHandled { reason, why: refusal.to_string() },
             _ => not_handled(reason),
