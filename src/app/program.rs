@@ -93,8 +93,8 @@ pub(crate) enum Fault {
     Identity(#[from] IdentityError),
     /// The key file at this path is locked.
     #[error(
-        "another warren uses the identity file '{0}'; give this one its own with --identity, or wait if that is \
-         a command such as 'warren ask'"
+        "another warren uses the identity file '{0}'; give this one its own with --state-dir or --identity, or \
+         wait if that is a command such as 'warren ask'"
     )]
     InUse(String),
     #[error("{0}")]

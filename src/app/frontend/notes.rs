@@ -44,7 +44,7 @@ pub(super) fn for_leaf_removal(closed: Option<InvitationId>, access: &LeafAccess
     let mut notes = Vec::new();
     if let Some(id) = closed {
         notes.push(format!(
-            "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
+            "closed the invitation {id}, which is stored on that leaf; further devices with it wait for 'warren approve'"
         ));
     }
     match access.dropped_commands {
