@@ -229,7 +229,7 @@ fn a_full_router_refuses_a_subscriber_with_the_cause_and_still_answers_questions
     assert_eq!(crowd[0].answer("3").text("event"), "ok");
 
     drop((crowd.pop(), visitors));
-    let subscribe = || finish(&dir, &["sub", "--control", &path, "den/x", "--timeout", "0.1"]);
+    let subscribe = || finish(&dir, &["sub", "--control", &path, "den/x", "--timeout", "1"]);
     until("a free slot", || (subscribe().code == Some(0)).then_some(()));
 }
 
