@@ -39,6 +39,7 @@ compile: ; $(Build/Compile)
 export PREINST = $(Package/warren-access/preinst)
 preinst: ; IPKG_INSTROOT=$(TOPDIR) sh -c "$$PREINST"
 PACKAGE := warren
+depends: ; $(eval $(Package/$(PACKAGE))) @echo $(DEPENDS)
 install: ; $(call Package/$(PACKAGE)/install,$(TOPDIR)/root)
 """
 
@@ -65,6 +66,11 @@ class Sdk(unittest.TestCase):
     def test_only_some_architectures_get_the_fix_for_32_bit_times(self) -> None:
         for arch, is_fixed in ("mipsel", True), ("mips64", False), ("arm", False):
             self.assertEqual("--cfg=fix_y2038" in self.make(f"ARCH={arch}", "rustflags").stdout, is_fixed, arch)
+
+    def test_no_build_is_offered_for_i386(self) -> None:
+        for package in "warren", "warren-minimal", "warren-access", "warren-router":
+            made = self.make(f"PACKAGE={package}", "RUST_ARCH_DEPENDS=@RUST", "depends")
+            self.assertEqual(made.stdout.split(), ["@RUST", "@!i386"], package)
 
     def test_the_smaller_builds_install_the_service(self) -> None:
         for variant in "minimal", "access", "router":

@@ -25,13 +25,14 @@ CARGO_RUSTFLAGS+=-Cpanic=abort
 CARGO_RUSTFLAGS+=$(if $(filter mips mipsel powerpc,$(ARCH)),--cfg=fix_y2038)
 export LIBSQLITE3_FLAGS:=$(shell grep ^- $(CURDIR)/../../cross/sqlite-flags)
 
+# ring needs SSE2, which the Rust target of OpenWrt's i386 lacks.
 define Package/warren/Default
   SECTION:=net
   CATEGORY:=Network
   SUBMENU:=VPN
   TITLE:=Peer-to-peer tunnels and messaging
   URL:=
-  DEPENDS:=$(RUST_ARCH_DEPENDS)
+  DEPENDS:=$(RUST_ARCH_DEPENDS) @!i386
   USERID:=warren=855:warren=855
 endef
 
