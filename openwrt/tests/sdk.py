@@ -30,6 +30,7 @@ Build/Compile/Cargo = install -D /dev/null $(PKG_INSTALL_DIR)/bin/warren
 export PATH := $(TOPDIR)/bin:$(PATH)
 Build/Prepare/Default = tar -xzf $(TOPDIR)/$(PKG_SOURCE) --strip-components=1 -C $(PKG_BUILD_DIR)
 source: ; @echo $(PKG_SOURCE) $(PKG_SOURCE_URL) $(PKG_HASH)
+stamped: ; @echo $(wildcard $(PKG_FILE_DEPENDS))
 flags: ; @echo $(LIBSQLITE3_FLAGS)
 panic: ; echo 'fn main() { _ = std::thread::spawn(|| panic!()).join() }' | \
     rustc -Cpanic=unwind $(CARGO_RUSTFLAGS) -o $(TOPDIR)/panic -
@@ -71,6 +72,13 @@ class Sdk(unittest.TestCase):
         for package in "warren", "warren-minimal", "warren-access", "warren-router":
             made = self.make(f"PACKAGE={package}", "RUST_ARCH_DEPENDS=@RUST", "depends")
             self.assertEqual(made.stdout.split(), ["@RUST", "@!i386"], package)
+
+    def test_the_stamp_covers_all_sources(self) -> None:
+        """An SDK builds again only after a change in the recipe's folder or in PKG_FILE_DEPENDS."""
+        stamped = {pathlib.Path(path).resolve() for path in self.make("stamped").stdout.split()}
+        self.make("prepare").check_returncode()
+        self.assertIn(ROOT / "src", stamped)
+        self.assertEqual(stamped, {ROOT / copy.name for copy in (self.top / "build").iterdir()})
 
     def test_the_smaller_builds_install_the_service(self) -> None:
         for variant in "minimal", "access", "router":

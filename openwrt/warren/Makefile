@@ -16,6 +16,9 @@ PKG_BUILD_DEPENDS:=rust/host
 PKG_BUILD_PARALLEL:=1
 PKG_BUILD_FLAGS:=no-mips16
 
+# The SDK builds again only after a change in the recipe's folder or in these sources.
+PKG_FILE_DEPENDS:=$(addprefix $(CURDIR)/../../,Cargo.* LICENSE-* build.rs bench browser crates cross examples src tests)
+
 include $(INCLUDE_DIR)/package.mk
 include $(firstword $(wildcard ../../lang/rust) $(TOPDIR)/feeds/packages/lang/rust)/rust-package.mk
 
@@ -98,8 +101,7 @@ done
 endef
 
 define Build/Prepare
-	$(CP) $(CURDIR)/../../{Cargo.*,LICENSE-*,build.rs,bench,browser,crates,cross,examples,src,tests} \
-		$(PKG_BUILD_DIR)/
+	$(CP) $(PKG_FILE_DEPENDS) $(PKG_BUILD_DIR)/
 endef
 
 define Build/Compile
