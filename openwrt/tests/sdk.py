@@ -5,6 +5,7 @@ Quick, and without OpenWrt: make runs the recipe's own steps in a stand-in for t
 """
 
 import hashlib
+import os
 import pathlib
 import runpy
 import shutil
@@ -79,6 +80,12 @@ class Sdk(unittest.TestCase):
         self.make("prepare").check_returncode()
         self.assertIn(ROOT / "src", stamped)
         self.assertEqual(stamped, {ROOT / copy.name for copy in (self.top / "build").iterdir()})
+
+    def test_the_packages_of_luci_are_exempt_from_the_check_of_versions(self) -> None:
+        script = ROOT / "openwrt/luci-app-warren/test-version.sh"
+        for package, status in ("luci-app-warren", 0), ("luci-i18n-warren-de", 0), ("warren", 1):
+            ran = subprocess.run(["sh", script], env=os.environ | {"PKG_NAME": package}, capture_output=True)
+            self.assertEqual(ran.returncode, status, package)
 
     def test_the_smaller_builds_install_the_service(self) -> None:
         for variant in "minimal", "access", "router":
