@@ -1,7 +1,7 @@
 """What the recipe asks of an SDK: sdk.py
 
 Quick, and without OpenWrt: make runs the recipe's own steps in a stand-in for the SDK, which compiles nothing.
-`recipe` has the real one make the packages.
+`recipe` has the real one make the packages, and `build` has it compile them.
 """
 
 import hashlib
@@ -44,6 +44,24 @@ PACKAGE := warren
 depends: ; $(eval $(Package/$(PACKAGE))) @echo $(DEPENDS)
 install: ; $(call Package/$(PACKAGE)/install,$(TOPDIR)/root)
 """
+# A new SDK, for the manual's commands. It knows only the feeds in feeds.conf, and its own Rust is too old.
+NEW_SDK = {
+    "feeds.conf.default": "".join(f"src-git {feed} URL\n" for feed in ("base", "packages", "luci", "routing")),
+    "scripts/feeds": """#!/bin/sh -e
+case $1 in
+update) shift; for feed; do grep -q " $feed " feeds.conf; touch "updated-$feed"; done ;;
+install) ls updated-base updated-packages updated-luci updated-warren; touch installed rust ;;
+uninstall) rm "$2" ;;
+esac
+""",
+    "Makefile": """
+OUT := bin/packages/arch/warren
+defconfig: installed ; test ! -e rust && mkdir -p $(OUT) && touch .config
+package/warren/compile: .config ; touch $(foreach name,warren $(SMALLER),$(OUT)/$(name)-1.apk)
+package/luci-app-warren/compile: .config ; touch $(OUT)/luci-app-warren-1.apk
+SMALLER ?= warren-minimal warren-access warren-router
+""",
+}
 
 
 class Sdk(unittest.TestCase):
@@ -140,6 +158,44 @@ class Sdk(unittest.TestCase):
             self.assertEqual((self.top / "root/usr/share/warren/peer.html").exists(), text == current)
             self.assertEqual("is missing, or was made of other sources" in made.stderr, text != current)
         self.assertFalse((self.top / "npm-ran").exists())
+
+
+class Nightly(unittest.TestCase):
+    def setUp(self) -> None:
+        self.served = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name, text in NEW_SDK.items():
+            file = self.served / "sdk" / name
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+            file.chmod(0o755)
+        # tar recognizes the compression by the content, so this test needs no zstd.
+        self.archive = self.served / "openwrt-sdk-1.tar.zst"
+        subprocess.run(["tar", "-czf", self.archive, "-C", self.served, "sdk"], check=True)
+        digest = hashlib.sha256(self.archive.read_bytes()).hexdigest()
+        (self.served / "sha256sums").write_text(f"0 *openwrt-imagebuilder-1.tar.zst\n{digest} *{self.archive.name}\n")
+
+    def build(self, **variables: str) -> subprocess.CompletedProcess[str]:
+        words = [str(ROOT / "openwrt/tests/build"), self.served.as_uri()]
+        return subprocess.run(words, env=os.environ | variables, capture_output=True, text=True, check=False)
+
+    def test_the_commands_of_the_manual_work_in_a_new_sdk(self) -> None:
+        built = self.build()
+        self.assertEqual(built.returncode, 0, built.stderr)
+
+    def test_a_missing_package_is_a_failure(self) -> None:
+        built = self.build(SMALLER="warren-minimal warren-router")
+        self.assertEqual(built.returncode, 1)
+        self.assertIn("no package 'warren-access'", built.stderr)
+
+    def test_a_damaged_sdk_is_not_run(self) -> None:
+        self.archive.write_bytes(self.archive.read_bytes() + b"\0")
+        built = self.build()
+        self.assertEqual((built.returncode, built.stdout), (1, f"{self.archive.name}: FAILED\n"))
+
+    def test_a_workflow_runs_it_each_night(self) -> None:
+        workflow = (ROOT / ".github/workflows/openwrt.yml").read_text()
+        self.assertRegex(workflow, r"cron: '\d+ \d+ \* \* \*'")
+        self.assertIn("openwrt/tests/build https://", workflow)
 
 
 if __name__ == "__main__":
