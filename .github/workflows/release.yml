@@ -8,6 +8,9 @@ on:
 permissions:
   contents: read
 
+# Two runs for one tag could each create a draft.
+concurrency: release-${{ github.ref }}
+
 jobs:
   notes:
     runs-on: ubuntu-24.04
@@ -48,7 +51,8 @@ jobs:
   publish:
     needs: assets
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    # The delays between retries alone can add up to 15 minutes.
+    timeout-minutes: 75
     permissions:
       contents: write
     steps:
