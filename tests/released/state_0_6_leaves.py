@@ -17,7 +17,7 @@ from typing import Any
 
 from pylab.checks import expect, until
 from pylab.nodes import Json
-from sandbox import FOLDER, Node, Warren, at, mount_small_disk, shell, stop_all
+from sandbox import FOLDER, Node, Warren, at, control, mount_small_disk, shell, stop_all
 from scenes.members import admit
 from state_0_3 import Finding
 
@@ -109,7 +109,9 @@ def make_prefix(warren: Warren) -> str:
     """Creates the room, with the prefix `garage` (3) of a message that is gone. Returns the invitation for leaves."""
     hub = start_hub(warren, [OLD_PORT], "--keep", "1s")
     invitation: str = hub.ok("invite", room=ROOM, role="leaf", validFor="1y", **{"as": "sensor"})["invitation"]
-    send(hub, "garage/door", "closed")
+    # A queued message would never expire, so this one goes to a local reader.
+    control("max").ok("listen")
+    hub.ok("send", room=ROOM, subject="garage/door", text="closed")
     until("the message to expire", lambda: not history(hub, "garage/#"))
     hub.stop()
 
