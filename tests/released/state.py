@@ -17,6 +17,7 @@ import state_0_3
 import state_0_4
 import state_0_5
 import state_0_6
+import state_0_7
 from pylab.checks import Failed, until
 from pylab.nodes import Json
 from sandbox import FOLDER, Node, Warren, at, control
@@ -24,7 +25,7 @@ from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
 PORTS = {"ada": 4101, "bob": 4102}
-NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES, *state_0_5.NAMES, *state_0_6.NAMES]
+NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES, *state_0_5.NAMES, *state_0_6.NAMES, *state_0_7.NAMES]
 TEXTS = ["first", "zweite: grüße", "third"]
 RETAINED = {"cellar/temp": "4.5", "door/photo": "/wD/"}
 FILES = {"received.txt": b"it is here\n", "offered.txt": b"it waits for acceptance\n"}
@@ -64,6 +65,8 @@ def make(warren: Warren, fixture: str) -> None:
         known |= state_0_5.make(warren)
     if warren.release >= (0, 6):
         known |= state_0_6.make(warren)
+    if warren.release >= (0, 7):
+        known |= state_0_7.make(warren)
     keep(Path(fixture), known)
 
 
@@ -173,6 +176,8 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
         yield from (expect(*finding) for finding in state_0_5.find(warren, known))
     if warren.release >= (0, 6):
         yield from (expect(*finding) for finding in state_0_6.find(warren, known))
+    if warren.release >= (0, 7):
+        yield from (expect(*finding) for finding in state_0_7.find(warren, known))
     for log in FOLDER.glob("*.log"):
         complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", log.read_text())
         expect(f"complaints of {log.stem}", complaints, [])
