@@ -41,7 +41,9 @@ allow-exec PEER; allow-exec room lab; tag camera; mqtt 1883 & mqtt-room homes & 
 allow-forward 192.168.1.0/24 from PEER; allow-forward fd00:1::/64 from PEER; allow-forward 192.168.1.20 from PEER;
 allow-forward 192.168.1.0/24:80 from PEER; allow-forward [fd00:1::/64]:443 from PEER;
 allow-forward 192.168.1.20:8000-8100 from PEER; allow-forward 192.168.1.0/24:53/udp from room family;
-forward 5000 PEER:nas.lan:5000
+forward 5000 PEER:nas.lan:5000;
+socks 1080 PEER; socks 1080 PEER all-users; socks 192.168.2.1:1080 PEER from 192.168.2.0/24; lan-domain lan.example.net;
+max-job-time 1h; max-job-time off; max-hold-time 1h; max-hold-time off
 """
 
 

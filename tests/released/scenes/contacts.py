@@ -8,6 +8,7 @@ from dht import OPTIONS, Dht
 from facts import Facts
 from pylab.checks import until
 from sandbox import PATIENCE, Node, Warren, connect, control, pair
+from scenes.servers import METRICS, note_metrics, request
 
 
 def pairing(warren: Warren, facts: Facts) -> None:
@@ -60,12 +61,14 @@ def pairing_options(warren: Warren, facts: Facts) -> None:
 
 def mainline(warren: Warren, facts: Facts) -> None:
     Dht()
-    ada = Node(warren, "ada", "--no-ipv6", *OPTIONS)
+    ada = Node(warren, "ada", "--no-ipv6", "--metrics", f"127.0.0.1:{METRICS}", *OPTIONS)
     facts.answer(ada, "mainline")
     ada.ok("invite", room="family", role="member")
     until("answers of the DHT", lambda: ada.ok("status").get("mainlineNodes"))
     status = {name: value for name, value in ada.ok("status").items() if name.startswith("mainline")}
     facts.fields("command status() with the DHT", status, "mainlineExternal mainlineRandomPorts")
+    lines = request(METRICS, "/metrics")[1].splitlines()
+    note_metrics(facts, "\n".join(line for line in lines if "warren_mainline_" in line))
     for state in "off", "on":
         facts.answer(ada, "mainline", state, state=state)
         facts.note("exit after ctl mainline", warren.run("ctl", "--control", "ada.sock", "mainline", state).returncode)

@@ -74,10 +74,15 @@ def unconfirmed(warren: Warren, facts: Facts) -> None:
     assert pub.stdin
     pub.stdin.write(b"first\n")
     ada.event("message", text="first")
+    visitor = control("bob")
+    visitor.ok("visit", room="attic", sendOnly=True)
     ada.process.send_signal(signal.SIGSTOP)
     os.waitpid(ada.process.pid, os.WUNTRACED)
+    visitor.ok("send", room="attic", text="from a program")
+    visitor.tell("confirm", id="confirm", room="attic")
     pub.communicate(b"second\n", PATIENCE)
     facts.note("exit after pub, if no receiver confirms a line", pub.returncode)
+    facts.fields("command confirm(room), if no receiver confirms a line", visitor.event("error", id="confirm"))
 
 
 def large_values(warren: Warren, facts: Facts) -> None:

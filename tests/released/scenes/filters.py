@@ -64,3 +64,16 @@ def filters(warren: Warren, facts: Facts) -> None:
     facts.note("texts of history --subject cellar/#", " ".join(message["text"] for message in messages))
     facts.note("exit after history with an invalid subject", warren.run(*history, "a/#/b").returncode)
     facts.answer(bob, "send", "with an invalid subject", subject="a/#/b", text="now chat")
+
+
+def hints(warren: Warren, facts: Facts) -> None:
+    """A `hint` may replace stored messages by positions, so only those that match it are noted, and new ones."""
+    ada = Node(warren, "ada", "--room", "den", "--history", "history", "--listen", at(0))
+    for subject, text in ("cellar/temp", "stored"), ("cellar/door", "skipped"):
+        ada.ok("send", subject=subject, text=text, queue=True)
+    reader = control("ada")
+    facts.answer(reader, "follow", room="den", since=0, hint="+/temp")
+    facts.note("follow with the hint +/temp", reader.event("data", subject="cellar/temp")["text"])
+    ada.ok("send", subject="attic/door", text="new", queue=True)
+    facts.note("follow with the hint +/temp", reader.event("data", subject="attic/door")["text"])
+    facts.answer(control("ada"), "follow", "with an invalid hint", room="den", hint="a/#/b")

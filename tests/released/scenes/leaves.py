@@ -31,6 +31,7 @@ def fleet(warren: Warren, facts: Facts) -> None:
     answers = warren.run("rooms", "--control", "ada.sock", "--all", "--json").stdout
     facts.note("fields of a command with --all", *(key for line in answers.splitlines() for key in json.loads(line)))
     note_exits(warren, facts, f"rollout {value}", "status --all", "ask --all nothing", "approve nobody")
+    note_exits(warren, facts, f"rollout --wait 60 {value}")
     Node(warren, "attic", "--nick", "attic", *board)
     until("a board that waits", lambda: hub.ok("members", room="plant").get("waiting"))
     facts.answer(hub, "members", "at a hub", room="plant", open_to_chance=ACKNOWLEDGED)

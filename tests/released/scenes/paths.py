@@ -139,6 +139,8 @@ def throttling(warren: Warren, facts: Facts) -> None:
         facts.fields(f"fault of throttling at {place}", fault)
         facts.note(f"subject of the fault of throttling at {place}", fault["subject"].replace(relay.id, "PEER"))
     facts.fields("connection of a relayed transfer", running_transfer(bob, "connection")["connection"], "nick")
+    peer = until("the throttling in peers", lambda: (peer := bob.peers()[ada.id]).get("throttled") and peer)
+    facts.fields("throttled peer in the answer to peers", {"throttled": peer["throttled"]})
 
 
 def throttling_fault(node: Node) -> Json:

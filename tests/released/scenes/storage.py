@@ -24,6 +24,7 @@ def queue(warren: Warren, facts: Facts) -> None:
         facts.answer(ada, "send_lines", case, room="den", text="one\ntwo", queue=True)
         facts.answer(ada, "send_lines", case, room="den", text="three", queue=True, chained=True)
         facts.answer(ada, "send_lines", case, room="den", text="counted", queue=True, brief=True)
+        facts.answer(ada, "confirm_queued", case, room="den")
         done = warren.run("pub", "--control", "ada.sock", "--queue", "den", "four")
         facts.note(f"exit after pub --queue {case}", done.returncode)
         facts.fields(f"command status() {case}", {"histories": ada.ok("status")["histories"]}, "oldestMs")
@@ -49,6 +50,19 @@ def backups(warren: Warren, facts: Facts) -> None:
     facts.note("exit after restore into a directory with files", warren.run(*again).returncode)
     facts.fields("restore --json", json.loads(warren.run(*again, "--replace").stdout))
     facts.note("peer ID after a restore", "the same" if warren.peer_id("new") == ada.id else "another")
+
+
+def backup_of_options(warren: Warren, facts: Facts) -> None:
+    Path("conf").write_text("room den\n")
+    ada = Node(warren, "ada", "--config", "conf", "--listen", at(0))
+    ada.invite("family")
+    ada.ok("allow", peer=warren.peer_id("bob"), rights="22", validFor="1d")
+    ada.ok("allow", peer="room family", rights="80")
+    ada.stop()
+    summary = json.loads(warren.run("backup", "--json", "--state-dir", "ada", "file").stdout)
+    facts.fields("backup --json, with a configuration and permissions", summary)
+    warren.run("restore", "--state-dir", "new", "file")
+    facts.note("files in restored-configuration", *(file.name for file in Path("new/restored-configuration").iterdir()))
 
 
 def left_rooms(warren: Warren, facts: Facts) -> None:
