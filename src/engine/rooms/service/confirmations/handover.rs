@@ -103,7 +103,7 @@ impl Handover {
         }
         Poll::Ready(Err(Refusal::Undelivered(format!(
             "{missing} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
-             them; send them again",
+             them; sending them again can create duplicates",
             span.messages
         ))))
     }

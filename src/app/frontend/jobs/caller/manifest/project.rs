@@ -37,7 +37,8 @@ pub(super) fn list(current_dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let package = package.ok_or_else(|| {
         io::Error::other(
-            "this directory is in no git repository and no cargo package; name the data with --send",
+            "this directory is in no git repository and no cargo package, and the home directory does not count as \
+             a repository; name the data with --send",
         )
     })?;
     list_package(package.ancestors().find(|dir| is_workspace(dir)).unwrap_or(package))
