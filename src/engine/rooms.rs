@@ -34,7 +34,7 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::link_progress::LinkProgress,
+    history::ledger::{link_progress::LinkProgress, received_commands::ReceivedCommands},
     service::{
         Arrival, Outcome, Progress,
         bridge::{Bridge, BridgedMessage, FarEnd, Read},

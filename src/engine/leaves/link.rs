@@ -33,7 +33,7 @@ use crate::{
     },
     engine::{
         api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read},
+        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read, ReceivedCommands},
     },
 };
 
@@ -138,6 +138,8 @@ struct ReceiveState {
     missed: Vec<u64>,
     /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
     gaps: u32,
+    /// At a leaf: the commands among all messages of its hub.
+    commands: Option<ReceivedCommands>,
 }
 
 /// A received message that waits for a round.
@@ -203,9 +205,10 @@ impl Link {
             && self.receiving.staged_count == 0
     }
 
-    /// Sets the number of gaps that were received and stored on earlier links.
-    pub(super) fn set_stored_gaps(&mut self, count: u32) {
-        self.receiving.gaps = count;
+    /// Sets the number of gaps, and the commands, that were received and stored on earlier links.
+    pub(super) fn set_stored(&mut self, gaps: u32, commands: Option<ReceivedCommands>) {
+        self.receiving.gaps = gaps;
+        self.receiving.commands = commands;
     }
 
     /// Queues a gap of unknown size as the link's first message.
@@ -380,7 +383,7 @@ impl Link {
     }
 
     /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
-    /// omits stale commands, and only acknowledges them.
+    /// omits stale and repeated commands, and only acknowledges them.
     pub(super) fn take_messages(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let receiving = &mut self.receiving;
         let (last_message, _) = &receiving.messages.last()?.arrival;
@@ -398,6 +401,11 @@ impl Link {
                     "a command for '{}' is dropped, since it has QoS 0 and is late",
                     message.subject
                 );
+            } else if self.far_end.is_hub()
+                && let Some(id) = message.command_id
+                && !receiving.commands.get_or_insert_default().insert(id)
+            {
+                logs::debug!("a command for '{}' is dropped, since it has come before", message.subject);
             } else {
                 messages.push((message, written_at_ms));
             }
@@ -409,6 +417,7 @@ impl Link {
                 mark,
                 missed: receiving.missed.clone(),
                 gaps: receiving.gaps,
+                commands: receiving.commands.clone(),
             },
         ))
     }

@@ -238,6 +238,7 @@ impl Links {
         }
         progress.on_linked(greeting.stored(), greeting.stored_gaps, log);
         let LinkProgress { is_renamed, stored_gaps, .. } = *progress;
+        let received_commands = progress.received_commands.clone();
         // The log ID 0 means that there is no mark yet.
         if progress.received().log == 0 {
             progress.set_received(Mark { log: greeting.log, offset: 0 });
@@ -269,7 +270,7 @@ impl Links {
         // If the far end has stored messages that this node sent since it last started, an earlier link was
         // already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
-        link.set_stored_gaps(stored_gaps);
+        link.set_stored(stored_gaps, received_commands);
         if begins_with_gap {
             link.begin_with_gap();
         }

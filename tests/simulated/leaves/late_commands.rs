@@ -1,4 +1,5 @@
-//! A command that reaches the hub after later ones of its author must not undo them at the leaf.
+//! A command that reaches the hub after later ones of its author must not undo them at the leaf. Nor may
+//! a restored hub repeat one.
 
 use warren_sim::{Errno, Follower, World};
 
@@ -52,6 +53,37 @@ fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
             assert_eq!(read_until(world, &at_leaf, "end"), expected, "the leaf is online: {is_leaf_online}");
         });
     }
+}
+
+#[test]
+fn a_restored_hub_passes_on_only_the_commands_that_its_leaf_has_not_had() {
+    simulate(|world| {
+        let [hub, member] = private_room(world, [REMEMBER; 2]);
+        let site = Site::with_hub(world, hub);
+        let hub = &site.hub;
+        let leaf = site.leaf(world, "valve", REMEMBER);
+        site.cut_off(world, &leaf);
+        send(world, &member, "to/valve/do", "in the backup");
+        world.run_for(seconds(5));
+        assert_eq!(world.command(hub.machine, &["backup", "--state-dir", "state", "backup"]).code(), Some(0));
+        restart(world, hub);
+        world.reconnect(hub.machine, leaf.machine);
+        meet(world, hub, &member);
+        send(world, &member, "all/do", "after the backup");
+        let at_leaf = leaf.follow(world);
+        read_until(world, &at_leaf, "after the backup");
+
+        world.stop(hub.machine);
+        send(world, &member, "to/valve/do", "while the hub is dead");
+        restart(world, &leaf);
+        let restore = world.command(hub.machine, &["restore", "--state-dir", "state", "--replace", "backup"]);
+        assert_eq!(restore.code(), Some(0));
+        hub.start(world);
+        let at_leaf = leaf.follow(world);
+        let mut read = read_until(world, &at_leaf, "while the hub is dead");
+        read.retain(|text| text != "GAP");
+        assert_eq!(read, ["in the backup", "after the backup", "while the hub is dead"]);
+    });
 }
 
 /// Has the hub give up two commands of a member whose disk fails. Returns the leaf's reader too.

@@ -4,7 +4,7 @@
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
-    engine::rooms::series::Value,
+    engine::rooms::{history::ledger::received_commands::CommandId, series::Value},
 };
 
 /// Bytes that a message costs besides its subject and payload: about what it takes in memory.
@@ -49,6 +49,9 @@ pub(crate) struct BridgedMessage {
     /// position.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
+    /// Lets a leaf recognise a queued command that a restored hub sends again.
+    #[prost(message, optional, tag = "11")]
+    pub(crate) command_id: Option<CommandId>,
 }
 
 impl BridgedMessage {

@@ -7,7 +7,7 @@
 //! `engine/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
 //! together with the messages.
 
-use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
+use super::{late_commands::LateCommands, prefixes::UsedPrefixes, received_commands::ReceivedCommands};
 use crate::{
     base::{
         hash::sha256,
@@ -120,6 +120,9 @@ pub(crate) struct LinkProgress {
     /// The form in which a private room stores `scope`.
     #[prost(fixed64, optional, tag = "22")]
     masked_scope: Option<u64>,
+    /// At a leaf that has received a command.
+    #[prost(message, optional, tag = "23")]
+    pub(crate) received_commands: Option<ReceivedCommands>,
 }
 
 /// A gap that was sent, but is not confirmed yet. A gap takes no offset, so a mark cannot show whether the

@@ -14,6 +14,7 @@ use super::{BridgedMessage, FarEnd, index::Index, prefixes::PrefixTracker};
 use crate::{
     base::{
         flat::FlatMap,
+        hash::sha256,
         model::{
             Room, Timestamp,
             batch::{Appended, Batch, Origin},
@@ -27,6 +28,7 @@ use crate::{
             ledger::{
                 Ledger,
                 link_progress::{LinkProgress, scope_hash},
+                received_commands::CommandId,
             },
             limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::Query,
@@ -495,15 +497,27 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
     }
     for (end, value) in (first + 1..).zip(data.values()) {
         if let Some(subject) = far.subject_on_wire(value.subject) {
-            messages.push(BridgedMessage {
+            let mut message = BridgedMessage {
                 subject: subject.into(),
                 end,
                 age_ms: age_ms(entry, shared),
                 ..BridgedMessage::from_value(value, data)
-            });
+            };
+            if !far.is_hub() && message.is_queued_command() {
+                message.command_id = command_id(entry, (end - first - 1) as u32);
+            }
+            messages.push(message);
         }
     }
     messages
+}
+
+/// Returns the ID of the message at `index` within an entry, if its author numbers its messages.
+fn command_id(entry: &Entry, index: u32) -> Option<CommandId> {
+    let (author, run) = entry.run();
+    let hash = sha256([author.to_be_bytes(), run.to_be_bytes()].as_flattened());
+    let number = entry.place.after(index).number;
+    (run != 0).then_some(CommandId { run: u64::from_be_bytes(*hash.first_chunk()?), number })
 }
 
 /// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that

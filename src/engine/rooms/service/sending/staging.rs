@@ -24,7 +24,7 @@ use crate::{
         api::{Answer, Refusal},
         rooms::{
             envelope::Body,
-            history::version::Version,
+            history::{ledger::received_commands::ReceivedCommands, version::Version},
             limits,
             series::BATCH,
             service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
@@ -54,6 +54,7 @@ pub(crate) struct Progress {
     pub(crate) missed: Vec<u64>,
     /// The number of gaps that this node has stored from the sender.
     pub(crate) gaps: u32,
+    pub(crate) commands: Option<ReceivedCommands>,
 }
 
 /// The result of staging some messages.
@@ -234,13 +235,14 @@ impl Sending {
 
 /// Swaps `marks` with the marks in the ledger.
 fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
-    for Progress { peer, mark, missed, gaps } in marks {
+    for Progress { peer, mark, missed, gaps, commands } in marks {
         if let Some(progress) =
             shared.log.ledger_mut(room).and_then(|ledger| ledger.leaf_links.get_mut(*peer))
         {
             progress.set_received(std::mem::replace(mark, progress.received()));
             std::mem::swap(missed, &mut progress.missed);
             std::mem::swap(gaps, &mut progress.stored_gaps);
+            std::mem::swap(commands, &mut progress.received_commands);
         }
     }
 }
