@@ -1,6 +1,6 @@
 //! `sim`: rooms larger than any lab here, as a simulation of discrete events. The same seed gives the same run.
 //!
-//! `sim/world.rs` says what is as in warren and what is left out, `docs/results/performance.md` what came of it.
+//! `sim/world.rs` says what is as in warren and what is left out.
 //!
 //! The room has existed for long and is connected at random, or begins empty (`--form`). After `--warmup` the
 //! simulation counts for `--seconds`, and ends 10 s later. Sizes are those of real envelopes over QUIC, with IP and UDP

@@ -74,7 +74,7 @@ pub const RELAY_RETRY_FIRST: Duration = Duration::from_secs(1);
 pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 
 // These limits of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
-// them costs: docs/results/performance.md has the figures.
+// them costs.
 
 /// Default number of reservations that `warren relay` grants. Each needs a connection.
 pub const RELAY_RESERVATIONS: u64 = 256;
