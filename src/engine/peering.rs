@@ -489,6 +489,7 @@ impl Connections {
             boot_id: None,
             is_identified: false,
             is_alive: true,
+            has_resumed: false,
             is_closing: false,
         };
         // This cannot fail: the swarm refuses connections beyond the capacity of the table.
@@ -599,8 +600,10 @@ impl Connections {
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
         let is_alive = is_alive || entry.may_sleep() || stalls::is_judged_by_stalls(entry, id);
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
-        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
-        if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
+        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead. Nor
+        // is it if the peer pauses, and then goes on.
+        let has_resumed = std::mem::take(&mut connection.has_resumed);
+        if !is_alive && (has_resumed || self.is_strained || network.is_taking(&peer, id)) {
             return self.checks.request(peer, id, entry.rtt);
         }
         connection.is_alive = is_alive;

@@ -217,6 +217,7 @@ mod tests {
             boot_id: None,
             is_identified: true,
             is_alive: true,
+            has_resumed: false,
             is_closing: false,
         };
         let id = ConnectionId::new_unchecked(number);

@@ -172,7 +172,9 @@ impl Connections {
             });
             // A better connection that died unnoticed must not replace one that works. So wait until the
             // newest connection has lasted a while, and all are known to work.
-            let is_settled = now >= entry.last_established_at + limits::SURPLUS_GRACE && entry.is_checked();
+            let is_settled = now >= entry.last_established_at + limits::SURPLUS_GRACE
+                && entry.is_checked()
+                && !self.stalls.has(peer);
             // If the peer keeps a history, messages that are lost by closing can be recovered.
             let risks_no_messages = is_quiet || entry.keeps_history;
             if !is_settled || !risks_no_messages {

@@ -59,6 +59,10 @@ enum Step {
 }
 
 impl Stalls {
+    pub(super) fn has(&self, peer: &PeerId) -> bool {
+        self.0.iter().any(|stall| stall.peer == *peer)
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let due = |stall: &Stall| match stall.step {
             Step::DialAt(at) | Step::CloseAt(at) => Some(at),
@@ -95,8 +99,8 @@ impl Connections {
         network: &dyn Network,
         now: Instant,
     ) {
-        let Some(entry) = self.table.peers.get(&peer) else { return };
         let is_in_use = self.is_leased(&peer) || network.mesh().contains(&peer);
+        let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         if (!is_in_use && entry.connections.len() == 1) || self.stalls.0.len() == STALLS {
             return;
         }
@@ -105,10 +109,16 @@ impl Connections {
         let suspects = entry.connections.iter().filter(|(id, connection)| {
             entry.is_direct(**id) && scope::is_quic(&connection.addr) && !is_handled(**id)
         });
-        if let Some(connection) = suspects.map(|(id, _)| *id).min() {
-            let step = if is_in_use { Step::DialAt(now) } else { Step::Waiting };
-            self.stalls.0.push(Stall { peer, connection, is_lasting, dials_left: STALL_DIALS, step });
+        let Some(connection) = suspects.map(|(id, _)| *id).min() else { return };
+        // A newer connection has to answer now. It may be left from an earlier stall of a peer that is only busy.
+        let mut dial_at = now;
+        for (id, newer) in entry.connections.iter_mut().filter(|(id, _)| **id > connection) {
+            newer.is_alive = false;
+            self.checks.request(peer, *id, entry.rtt);
+            dial_at = now + STALL_DIAL_PAUSE;
         }
+        let step = if is_in_use { Step::DialAt(dial_at) } else { Step::Waiting };
+        self.stalls.0.push(Stall { peer, connection, is_lasting, dials_left: STALL_DIALS, step });
     }
 
     /// Advances each stall, and forgets those that are over.
@@ -142,17 +152,19 @@ impl Connections {
         now: Instant,
     ) -> bool {
         let peer = stall.peer;
-        let Some(entry) = self.table.peers.get(&peer) else { return false };
+        let Some(entry) = self.table.peers.get_mut(&peer) else { return false };
+        let Some(connection) = entry.connections.get_mut(&stall.connection) else { return false };
+        let has_resumed = !stall.is_lasting.load(Relaxed);
+        connection.has_resumed |= has_resumed;
         // While CPU time is short, an answer is late rather than lost, and a handshake would make that worse.
-        if self.is_strained
-            || !stall.is_lasting.load(Relaxed)
-            || !entry.connections.contains_key(&stall.connection)
-        {
+        if self.is_strained || has_resumed {
             return false;
         }
         // Connection IDs increase.
-        let has_successor =
-            entry.connections.iter().any(|(id, other)| *id > stall.connection && other.is_identified);
+        let has_successor = entry
+            .connections
+            .iter()
+            .any(|(id, other)| *id > stall.connection && other.is_identified && other.is_alive);
         match stall.step {
             Step::CloseAt(at) if at <= now => {
                 if has_successor {

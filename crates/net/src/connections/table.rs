@@ -94,6 +94,8 @@ pub struct Connection {
     pub is_identified: bool,
     /// Whether the connection has worked since the last reason to doubt it, such as a newer connection.
     pub is_alive: bool,
+    /// Whether the connection has come back from a stall since its latest check, so that the peer is only slow.
+    pub has_resumed: bool,
     /// Whether the connection is being closed, because it is dead or was evicted for another network.
     pub is_closing: bool,
 }
@@ -389,6 +391,7 @@ mod tests {
                 boot_id,
                 is_identified: true,
                 is_alive,
+                has_resumed: false,
                 is_closing: false,
             };
             assert!(peer.connections.insert(ConnectionId::new_unchecked(id), connection).is_ok());
