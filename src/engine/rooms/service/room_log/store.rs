@@ -226,7 +226,7 @@ impl Store {
     fn update_mask(&mut self, room: &Room, privacy: &Privacy) -> Option<Mask> {
         let mask = privacy.private_rooms.mask(room);
         match mask {
-            Some(mask) => _ = self.archive.masks.insert(room.clone(), mask),
+            Some(mask) => self.archive.masks.insert(room.clone(), mask),
             None => _ = self.archive.masks.remove(room),
         }
         mask
