@@ -55,7 +55,7 @@ fn mask_all(database: &mut Database) {
 }
 
 fn file_version(database: &Database) -> u64 {
-    Sql::new(&database.file.connection).pragma("user_version").ok().expect("a version")
+    Sql::new(&database.file.connection).pragma("user_version").expect("a version")
 }
 
 #[test]
