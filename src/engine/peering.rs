@@ -40,7 +40,7 @@ use crate::{
             address_book::{Book, Source, store::Store},
             bootstrap::BootstrapPeers,
             checks::{Checked, Checks, NetworkWatch},
-            limits::{CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
+            limits::{CHECK_TIMEOUT, CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
             same_key::{self, SameKey},
             table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
         },
@@ -600,11 +600,13 @@ impl Connections {
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
         let is_alive = is_alive || entry.may_sleep() || stalls::is_judged_by_stalls(entry, id);
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
-        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead. Nor
-        // is it if the peer pauses, and then goes on.
-        let has_resumed = std::mem::take(&mut connection.has_resumed);
-        if !is_alive && (has_resumed || self.is_strained || network.is_taking(&peer, id)) {
+        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
+        if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
             return self.checks.request(peer, id, entry.rtt);
+        }
+        // A peer that has paused before gets a second check, with the time that the slowest link would get.
+        if !is_alive && std::mem::take(&mut connection.has_resumed) {
+            return self.checks.request(peer, id, Some(CHECK_TIMEOUT));
         }
         connection.is_alive = is_alive;
         if is_echoed {
