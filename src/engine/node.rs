@@ -247,13 +247,16 @@ impl Node {
         let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
         let bootstrap = without_self(&config.bootstrap, local);
+        let carriers = side.as_ref().map(transport::Side::carriers);
         let meeting = meeting::new(config, &key, side.as_ref());
         let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::from_settings(peering, local, bootstrap, &streams, now, given_up),
+            connections: Connections::from_settings(
+                peering, local, bootstrap, &streams, now, given_up, carriers,
+            ),
             paths,
             rooms,
             pings: Optional::new(|| Pings::new(&streams)),

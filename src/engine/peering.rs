@@ -18,7 +18,7 @@ mod pruner;
 mod settings;
 mod stalls;
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use heapless::LinearMap;
 use libp2p::{
@@ -51,7 +51,7 @@ use crate::{
         resolved::Resolution,
         scope::{self, Networks, Prefix, peer_of},
         server_name::ServerName,
-        transport::{egress, tcp},
+        transport::{Carriers, egress, tcp},
     },
 };
 
@@ -151,6 +151,8 @@ pub(crate) struct Connections {
     lease_due: Option<Instant>,
     /// Dead connections, which the transport resets when they are closed.
     dead_connections: tcp::DeadConnections,
+    /// The transport's QUIC connections, which know when a packet has last arrived.
+    carriers: Option<Arc<Carriers>>,
 }
 
 /// Maximum number of characters that are kept of a peer's agent version, so that it fits on a line.
@@ -279,6 +281,7 @@ impl Connections {
         streams: &Streams,
         now: Instant,
         dead_connections: tcp::DeadConnections,
+        carriers: Option<Arc<Carriers>>,
     ) -> Self {
         let mut book = Book::new(local);
         book.set_access(settings.access);
@@ -315,6 +318,7 @@ impl Connections {
             streams: streams.clone(),
             lease_due: None,
             dead_connections,
+            carriers,
         }
     }
 
@@ -489,7 +493,6 @@ impl Connections {
             boot_id: None,
             is_identified: false,
             is_alive: true,
-            has_resumed: false,
             is_closing: false,
         };
         // This cannot fail: the swarm refuses connections beyond the capacity of the table.
@@ -585,7 +588,7 @@ impl Connections {
     pub(crate) fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
         match event {
             Event::Network => self.schedule_check(now),
-            Event::Checked(checked) => self.on_checked(checked, network),
+            Event::Checked(checked) => self.on_checked(checked, network, now),
             Event::SameKey(event) => self.same_key.on_event(event),
             // The next `poll` dials the peer.
             Event::Lease => {}
@@ -593,20 +596,22 @@ impl Connections {
     }
 
     /// Handles the result of a ping, and closes the connection if it is dead.
-    fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
+    fn on_checked(&mut self, checked: Checked, network: &mut dyn Network, now: Instant) {
         // `is_alive`: the ping finished in time, even with an error. `is_echoed`: the peer answered it.
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
         let is_alive = is_alive || entry.may_sleep() || stalls::is_judged_by_stalls(entry, id);
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
-        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
-        if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
+        // A ping waits behind the data that fills a slow link, and for a busy peer. While that data moves, or any
+        // packets arrive, the connection is not dead.
+        let is_quic = features::QUIC.is_built
+            && scope::is_quic(&connection.addr)
+            && !scope::is_circuit(&connection.addr);
+        let is_heard =
+            || is_quic && self.carriers.as_ref().is_some_and(|all| all.hears(&peer, CHECK_TIMEOUT, now));
+        if !is_alive && (self.is_strained || network.is_taking(&peer, id) || is_heard()) {
             return self.checks.request(peer, id, entry.rtt);
-        }
-        // A peer that has paused before gets a second check, with the time that the slowest link would get.
-        if !is_alive && std::mem::take(&mut connection.has_resumed) {
-            return self.checks.request(peer, id, Some(CHECK_TIMEOUT));
         }
         connection.is_alive = is_alive;
         if is_echoed {

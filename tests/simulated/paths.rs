@@ -161,6 +161,26 @@ fn a_busy_direct_path_survives_a_short_outage() {
 }
 
 #[test]
+fn a_direct_path_to_a_busy_peer_survives_its_late_checks() {
+    simulate(|world| {
+        let tunnel = Tunnel::start(world);
+        let began = world.now();
+        // Each round trip of a check then waits for another of the peer's pauses.
+        world.change_link(tunnel.near, tunnel.far, |link| link.delay = Duration::from_millis(40));
+        for _ in 0..20 {
+            world.pause(tunnel.near);
+            // This checks the connections to bootstrap peers.
+            world.ok(tunnel.far, json!({"cmd": "status"}));
+            world.run_for(Duration::from_millis(1500));
+            world.resume(tunnel.near);
+            world.run_for(Duration::from_millis(30));
+        }
+        tunnel.echo(world, 10, seconds(1));
+        assert!(!tunnel.has_lost_path(world, began));
+    });
+}
+
+#[test]
 fn a_direct_path_that_becomes_slow_is_not_taken_for_a_dead_one() {
     simulate(|world| {
         let tunnel = Tunnel::start(world);

@@ -217,7 +217,6 @@ mod tests {
             boot_id: None,
             is_identified: true,
             is_alive: true,
-            has_resumed: false,
             is_closing: false,
         };
         let id = ConnectionId::new_unchecked(number);

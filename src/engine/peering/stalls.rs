@@ -152,12 +152,10 @@ impl Connections {
         now: Instant,
     ) -> bool {
         let peer = stall.peer;
-        let Some(entry) = self.table.peers.get_mut(&peer) else { return false };
-        let Some(connection) = entry.connections.get_mut(&stall.connection) else { return false };
-        let has_resumed = !stall.is_lasting.load(Relaxed);
-        connection.has_resumed |= has_resumed;
+        let Some(entry) = self.table.peers.get(&peer) else { return false };
+        let is_over = !stall.is_lasting.load(Relaxed) || !entry.connections.contains_key(&stall.connection);
         // While CPU time is short, an answer is late rather than lost, and a handshake would make that worse.
-        if self.is_strained || has_resumed {
+        if self.is_strained || is_over {
             return false;
         }
         // Connection IDs increase.

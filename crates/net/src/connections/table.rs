@@ -94,8 +94,6 @@ pub struct Connection {
     pub is_identified: bool,
     /// Whether the connection has worked since the last reason to doubt it, such as a newer connection.
     pub is_alive: bool,
-    /// Whether the connection has come back from a stall, so that a late check may only mean a slow peer.
-    pub has_resumed: bool,
     /// Whether the connection is being closed, because it is dead or was evicted for another network.
     pub is_closing: bool,
 }

@@ -129,7 +129,6 @@ impl Peers {
             boot_id: None,
             is_identified: false,
             is_alive: true,
-            has_resumed: false,
             is_closing: false,
         };
         let entry =

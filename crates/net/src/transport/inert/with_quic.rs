@@ -3,7 +3,11 @@
 //! Callers compile against the same names, which `with_quic.rs` and the module `quic` document. Most types
 //! are empty enums, so no value of them can exist and their methods are never called.
 
-use std::{sync::Arc, task::Context, time::SystemTime};
+use std::{
+    sync::Arc,
+    task::Context,
+    time::{Duration, Instant, SystemTime},
+};
 
 use futures::future::{BoxFuture, ready};
 use libp2p::{Multiaddr, identity::Keypair};
@@ -27,6 +31,12 @@ impl Datagrams {
 
 /// Stands for the registry in which a `Carrier` finds the QUIC connections of its peer.
 pub enum Carriers {}
+
+impl Carriers {
+    pub fn hears(&self, _: &libp2p::PeerId, _: Duration, _: Instant) -> bool {
+        match *self {}
+    }
+}
 
 /// Stands for the sender and receiver of the QUIC datagrams of one forwarded UDP flow.
 pub enum Carrier {}

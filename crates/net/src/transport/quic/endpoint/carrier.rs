@@ -16,7 +16,7 @@ use std::{
     collections::VecDeque,
     sync::{Arc, MutexGuard, Weak},
     task::{Context, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
@@ -99,6 +99,26 @@ impl Carriers {
         connection
     }
 
+    /// Whether there is a QUIC connection with a peer, and each has received a packet within `time` before `now`.
+    pub fn hears(&self, peer: &PeerId, time: Duration, now: Instant) -> bool {
+        let connections = self.connections(peer);
+        !connections.is_empty() && connections.iter().all(|(heard_at, _)| now < *heard_at + time)
+    }
+
+    /// Returns the connections with a peer that have not ended, each with the time of its latest packet.
+    fn connections(&self, peer: &PeerId) -> Vec<(Instant, Arc<ConnectionRef>)> {
+        // The connections are copied out first, because a socket's lock must never be taken while the table
+        // is locked.
+        let table = self.table();
+        let of_peer = table.connections.iter().filter(|(other, _)| other == peer);
+        let connections: Vec<_> = of_peer.filter_map(|(_, connection)| connection.upgrade()).collect();
+        drop(table);
+        let with_time = |connection: Arc<ConnectionRef>| {
+            Some((connection.with(|state| state.last_heard_at())??, connection))
+        };
+        connections.into_iter().filter_map(with_time).collect()
+    }
+
     /// Puts a received datagram into the inbox of its tunnel, and drops it if there is no such tunnel.
     /// Returns `None` if nothing was queued.
     fn deliver(&self, peer: PeerId, bytes: &[u8]) -> Option<()> {
@@ -175,23 +195,8 @@ impl Carrier {
     /// Returns a route to the peer's tunnel `tag`, over the connection on which the peer was last heard.
     /// Returns `None` if there is no QUIC connection with the peer.
     pub fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
-        let mut connections = Vec::new();
-        let mut latest: Option<(Instant, Arc<ConnectionRef>)> = None;
-        // The connections are copied out first, because a socket's lock must never be taken while the table
-        // is locked.
-        for (_, connection) in
-            self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.peer)
-        {
-            connections.push(connection.clone());
-        }
-        for connection in connections.iter().filter_map(Weak::upgrade) {
-            // A connection that has ended has no such time.
-            let Some(heard_at) = connection.with(|state| state.last_heard_at()).flatten() else { continue };
-            if latest.as_ref().is_none_or(|(latest_at, _)| heard_at > *latest_at) {
-                latest = Some((heard_at, connection));
-            }
-        }
-        let (_, connection) = latest?;
+        let connections = self.carriers.connections(&self.owner.peer);
+        let (_, connection) = connections.into_iter().max_by_key(|(heard_at, _)| *heard_at)?;
         let is_full = connection.with(|state| state.is_full_of_datagrams(cx))?;
         Some(Route { last_part: &mut self.last_part, connection, tag, is_full })
     }
