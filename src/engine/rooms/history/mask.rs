@@ -12,19 +12,21 @@ use xtea::{
     cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit},
 };
 
-use crate::base::{hash::sha256, model::invitation::secret::RoomId};
+use crate::base::{
+    derivation::{Derivation, UnusableKey},
+    model::invitation::secret::RoomId,
+};
 
 /// Separates this key from other uses of the room's ID.
-const LABEL: &[u8] = b"warren-history-mask";
+const PURPOSE: &[u8] = b"warren-history-mask";
 
 /// The key for the stored hashes of one private room.
 #[derive(Clone, Copy)]
 pub(crate) struct Mask([u8; 16]);
 
 impl Mask {
-    pub(crate) fn new(room: &RoomId) -> Self {
-        let hash = sha256([LABEL, room].concat());
-        Mask(std::array::from_fn(|at| hash[at]))
+    pub(crate) fn new(room: &RoomId) -> Result<Self, UnusableKey> {
+        Ok(Mask(*Derivation::new(PURPOSE, room).bytes(&[])?))
     }
 
     /// Returns the form in which a hash is stored.
@@ -53,10 +55,10 @@ mod tests {
 
     #[test]
     fn only_the_rooms_own_mask_gives_a_hash_back() {
-        let own = Mask::new(&[1; 16]);
-        let other = Mask::new(&[2; 16]);
+        let own = Mask::new(&[1; 16]).unwrap();
+        let other = Mask::new(&[2; 16]).unwrap();
         // Stored histories depend on this value.
-        assert_eq!(own.apply(7), 15_929_298_210_009_813_900);
+        assert_eq!(own.apply(7), 15_256_585_991_191_273_855);
         assert_eq!(own.remove(own.apply(u64::MAX)), u64::MAX);
         assert_eq!(own.remove_from_short(own.apply(7)), Some(7));
         assert_eq!(other.remove_from_short(own.apply(7)), None);

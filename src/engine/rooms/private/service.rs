@@ -172,7 +172,7 @@ impl PrivateRooms {
 
     /// Returns the key that hides the subjects of a room on the disk, or `None` for a public room.
     pub(crate) fn mask(&self, room: &Room) -> Option<Mask> {
-        Some(Mask::new(self.known(room)?.id()))
+        Mask::new(self.known(room)?.id()).ok()
     }
 
     /// Decrypts a message of a private room.

@@ -220,7 +220,6 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
         writer.update_emptied([room, author, run])?;
         Ok(true)
     })?;
-    let mut has_masked_rows = false;
     for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
         reader.each(text, &[], &mut |row| {
             let [seq, room, kind] = numbers_of(row)?;
@@ -236,7 +235,7 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
             {
                 writer.metadata.tally_mut(room).name = name.as_str().into();
             }
-            has_masked_rows |= entry.is_subject_masked;
+            writer.metadata.tally_mut(room).has_masked_rows |= entry.is_subject_masked;
             writer.metadata.advance_steady_time(entry.arrived);
             if is_message {
                 let tally = writer.metadata.tally_mut(room);
@@ -256,7 +255,7 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
             Ok(true)
         })?;
     }
-    if has_masked_rows || writer.metadata.all_rooms().any(|(_, tally)| tally.has_masked_rows) {
+    if writer.metadata.all_rooms().any(|(_, tally)| tally.has_masked_rows) {
         file::raise_version(&writer.sql)?;
     }
     // The globals keep the start number of the latest commit, so that a running node recognises its database.
