@@ -64,6 +64,8 @@ pub struct HolePunch {
 struct Attempts {
     /// Number of attempts started. Odd attempts use DCUtR, and even ones a UDP punch.
     count: u32,
+    /// Whether the peer has made the newest circuit, so that it is for this node to initiate.
+    is_inbound: bool,
     /// How often a UDP punch was postponed.
     postponed: u32,
     /// When this node starts the next attempt, if any.
@@ -168,6 +170,7 @@ impl HolePunch {
             return;
         }
         let attempts = self.relayed.get_or_insert(peer, Attempts::default());
+        attempts.is_inbound = is_inbound;
         if (is_inbound || self.moves.is_recent(now)) && attempts.count == 0 && !attempts.is_under_way(now) {
             attempts.due = Some(now);
         }

@@ -1,7 +1,8 @@
 //! Starts the attempts at direct connections again when this node or a peer is in another network.
 //!
 //! The node that has moved initiates. Its peer only has to respond, although it may still hold a dead direct
-//! connection, or have backed the node off after a punch that failed in the former network.
+//! connection, or have backed the node off after a punch that failed in the former network. Without UDP, the node
+//! cannot learn its new address by STUN, and the peer initiates when the node has replaced their circuit.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -26,6 +27,17 @@ impl Moves {
     }
 }
 
+impl Attempts {
+    /// Forgets the attempts so far, and schedules a first one.
+    fn restart(&mut self, due: Instant) {
+        // The dials under way still count for the metrics.
+        let dials = std::mem::take(&mut self.dials);
+        // A peer that has initiated dials in any case. Over TCP, its dial must not meet one in the same role.
+        let agreement = self.agreement.filter(|(_, role)| *role == DcutrRole::Responder);
+        *self = Attempts { due: Some(due), dials, agreement, ..Attempts::default() };
+    }
+}
+
 impl HolePunch {
     /// Handles a change of this machine's addresses or routes. STUN has to be asked for a new verdict.
     pub(crate) fn on_moved(&mut self, now: Instant) {
@@ -40,15 +52,20 @@ impl HolePunch {
         self.restart(now);
     }
 
+    /// Handles the loss of a dead circuit beside which a newer one remains. If the peer has made that, it has
+    /// probably moved, so the attempts begin as they would have if the dead circuit had closed first.
+    pub fn on_circuit_replaced(&mut self, peer: &PeerId, now: Instant) {
+        if let Some(attempts) = self.relayed.get_mut(peer)
+            && attempts.is_inbound
+            && attempts.dialled_at.is_none_or(|at| now >= at + limits::DCUTR_MOVE_LASTS)
+        {
+            attempts.restart(now);
+        }
+    }
+
     fn restart(&mut self, due: Instant) {
         self.udp.forget_network();
-        for attempts in self.relayed.values_mut() {
-            // The dials under way still count for the metrics.
-            let dials = std::mem::take(&mut attempts.dials);
-            // A peer that has initiated dials in any case. Over TCP, its dial must not meet one in the same role.
-            let agreement = attempts.agreement.filter(|(_, role)| *role == DcutrRole::Responder);
-            *attempts = Attempts { due: Some(due), dials, agreement, ..Attempts::default() };
-        }
+        self.relayed.values_mut().for_each(|attempts| attempts.restart(due));
     }
 
     /// Notes the addresses that a peer has sent in an agreement. A new one ends the backoff of UDP punches.
