@@ -283,13 +283,12 @@ impl Node {
         if self.connections.table.is_identified(&peer, id) {
             self.rooms.with(|rooms| rooms.on_connection_closed(peer, now));
         }
-        if self.connections.table.is_dead_circuit(&peer, id) {
-            self.traversal.hole_punch.on_circuit_replaced(&peer, now);
-        }
         if let Some(addr) = self.connections.on_closed(peer, id) {
             logs::info!("the connection to {peer} goes through a relay now: {addr}");
             self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed: true });
             self.traversal.hole_punch.on_direct_closed(peer, now);
+        } else {
+            self.traversal.hole_punch.on_other_closed(&peer, now);
         }
     }
 

@@ -134,12 +134,6 @@ impl ConnectionTable {
         self.peers.contains_key(peer)
     }
 
-    /// Whether a connection leads through a relay, and has not worked since it was last in doubt.
-    pub fn is_dead_circuit(&self, peer: &PeerId, id: ConnectionId) -> bool {
-        let connection = self.peers.get(peer).and_then(|entry| entry.connections.get(&id));
-        connection.is_some_and(|connection| !connection.is_alive && scope::is_circuit(&connection.addr))
-    }
-
     /// Whether a peer is connected, and only through relays.
     pub fn is_relayed(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(ConnectedPeer::is_relayed)

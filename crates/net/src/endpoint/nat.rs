@@ -174,7 +174,7 @@ impl Nat {
             (Some(Path::Direct), Some(Path::Relayed)) => {
                 self.traversal.hole_punch.on_direct_closed(peer, Instant::now());
             }
-            _ => {}
+            _ => self.traversal.hole_punch.on_other_closed(&peer, Instant::now()),
         }
     }
 

@@ -52,9 +52,9 @@ impl HolePunch {
         self.restart(now);
     }
 
-    /// Handles the loss of a dead circuit beside which a newer one remains. If the peer has made that, it has
-    /// probably moved, so the attempts begin as they would have if the dead circuit had closed first.
-    pub fn on_circuit_replaced(&mut self, peer: &PeerId, now: Instant) {
+    /// Handles the close of a connection that leaves the kind of path as it is. A relayed peer that has replaced
+    /// its circuit may have moved, so the attempts begin as they would have if the old one had closed first.
+    pub fn on_other_closed(&mut self, peer: &PeerId, now: Instant) {
         if let Some(attempts) = self.relayed.get_mut(peer)
             && attempts.is_inbound
             && attempts.dialled_at.is_none_or(|at| now >= at + limits::DCUTR_MOVE_LASTS)
