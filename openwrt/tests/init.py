@@ -191,6 +191,17 @@ class Stopping(unittest.TestCase):
                 self.assertEqual(f"kill -STOP {server.pid}\n" in said, is_held)
                 self.assertEqual(f"kill -CONT {server.pid}" in self.jobs(), is_held)
 
+    def test_a_deferred_restart_waits_for_a_package_manager_but_not_for_its_zombie(self) -> None:
+        subprocess.run(self.command("after_package_manager 'echo $rounds'"), cwd=self.folder, check=True)
+        with subprocess.Popen(["true"]) as zombie:
+            os.waitid(os.P_PID, zombie.pid, os.WEXITED | os.WNOWAIT)
+            script = f"""
+                sleep() {{ rounds=$((rounds + 1)); }}
+                pidof() {{ [ $rounds -lt 9 ] && echo {zombie.pid} && ([ $rounds -ge 3 ] || echo $$); }}
+                {self.jobs()}
+            """
+            self.assertEqual(subprocess.check_output(["sh", "-c", script], text=True), "3\n")
+
     def test_the_manual_installs_after_an_older_node_has_ended_and_has_a_way_back(self) -> None:
         managers = """
             pidof() { [ -e node ]; }
@@ -206,6 +217,8 @@ class Stopping(unittest.TestCase):
         self.assertEqual(len(blocks), 2, "one for opkg and one for apk")
         for block in blocks:
             for fitting, installed in [("/tmp/", "/tmp/warren"), ("/tmp/old", "/tmp/old")]:
+                # opkg demands the unpacked size, which the removal has not freed. apk demands nothing.
+                fitting = fitting.replace("/tmp/old", "space./tmp/old") if "opkg" in block else fitting
                 with self.subTest(block=block, fitting=fitting):
                     subprocess.run(["rm", "-f", "signalled", "ending", "installed"], cwd=self.folder, check=True)
                     script = f"fitting={fitting}{self.PROCD}{managers}{block.replace('/tmp/upgrade.log', 'log')}"
