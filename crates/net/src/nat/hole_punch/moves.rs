@@ -90,3 +90,31 @@ pub(super) fn has_fallen_back(peer: &PeerId, table: &ConnectionTable) -> bool {
     // Connection IDs increase.
     entry.connections.keys().max().is_some_and(|newest| !entry.is_direct(*newest))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        outcomes::Uncounted,
+        protocols::{Streams, streams::Behaviour},
+    };
+
+    #[test]
+    fn the_attempts_begin_again_once_when_the_peer_has_replaced_its_circuit() {
+        let streams = Streams::new(Behaviour::default().control(), Default::default());
+        let (peer, start) = (PeerId::random(), Instant::now());
+        let (moved_at, late) = (start + limits::DCUTR_MOVE_LASTS, start + 10 * limits::DCUTR_MOVE_LASTS);
+        for (is_inbound, now, due) in
+            [(true, moved_at, moved_at), (false, moved_at, late), (true, start, late)]
+        {
+            let mut punch = HolePunch::new(&streams, None);
+            let failed =
+                Attempts { count: 3, dialled_at: Some(start), due: Some(late), ..Attempts::default() };
+            punch.relayed.insert(peer, failed);
+            punch.on_connected(peer, false, is_inbound, now, &mut Uncounted);
+            punch.on_other_closed(&peer, now);
+            punch.on_other_closed(&peer, now + limits::DCUTR_RETRY);
+            assert_eq!(punch.next_timeout(), Some(due));
+        }
+    }
+}
