@@ -283,6 +283,19 @@ fn a_sender_learns_of_refusals_and_of_a_full_outbox() {
 }
 
 #[test]
+fn removing_a_stranger_frees_its_part_of_the_outbox() {
+    let bob = Node::start("bob", &["--room", "den"]);
+    let mut ada = Node::beside(&bob, "ada", &[]);
+    let long = "x".repeat(limits::TEXT_BYTES);
+    (0..3).for_each(|_| write(&mut ada, &bob.peer, &long));
+    let refusal = ada.ask("direct", &[("nick", &bob.peer), ("text", &long)]);
+    assert!(refusal.text("message").contains("'warren remove'"), "{refusal:?}");
+    let answer = ada.ask("remove", &[("peerId", &bob.peer)]);
+    assert!(format!("{answer:?}").contains("dropped 3 undelivered direct messages"), "{answer:?}");
+    write(&mut ada, &bob.peer, &long);
+}
+
+#[test]
 fn typing_marks_are_spaced_and_can_be_switched_off() {
     let mut bob = Node::start("bob", &[]);
     let (to, begun) = (bob.peer.clone(), Instant::now());

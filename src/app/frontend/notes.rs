@@ -152,6 +152,7 @@ pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
         (removal.connections, "closed", "open connection"),
         (removal.transfers, "cancelled", "file transfer"),
         (removal.forwards, "removed", "saved forward"),
+        (removal.direct_messages, "dropped", "undelivered direct message"),
     ] {
         if count > 0 {
             notes.push(format!("{verb} {count} {noun}{}", if count == 1 { "" } else { "s" }));

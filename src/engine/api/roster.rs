@@ -241,6 +241,8 @@ pub(crate) struct Removal {
     pub(crate) transfers: usize,
     /// The number of saved forwards and proxies that led to the devices.
     pub(crate) forwards: usize,
+    /// The number of undelivered direct messages to the devices that have expired.
+    pub(crate) direct_messages: usize,
     /// The devices that are still contacts, or still have permissions.
     pub(crate) holders: Vec<Holder>,
     /// The private rooms that still have one of the devices.
@@ -261,6 +263,7 @@ impl Removal {
             connections: 0,
             transfers: 0,
             forwards: 0,
+            direct_messages: 0,
             holders: Vec::new(),
             other_rooms: Vec::new(),
             failure: None,
@@ -282,6 +285,8 @@ impl Removal {
             + self.ended_permissions.len()
             + self.services.len()
             + self.transfers
+            + self.forwards
+            + self.direct_messages
             > 0
     }
 }

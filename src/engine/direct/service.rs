@@ -343,20 +343,24 @@ impl Mail {
         }
     }
 
-    /// Expires this node's undelivered direct messages to the peers that `is_selected` selects.
+    /// Expires this node's undelivered direct messages to the peers that `is_selected` selects, and returns
+    /// their number.
     pub(crate) fn expire_messages_to(
         &mut self,
         is_selected: &dyn Fn(&PeerId) -> bool,
         directory: &Directory<'_>,
-    ) {
+    ) -> usize {
+        let mut count = 0;
         for at in 0..self.store.messages.len() {
             let message = &mut self.store.messages[at];
             if message.is_pending() && message.from == self.store.local && is_selected(&message.to) {
                 message.set_state(MailState::Expired);
                 self.save_and_show(at, directory);
                 self.due = Some(Instant::now());
+                count += 1;
             }
         }
+        count
     }
 
     /// Sends a text to a peer, or to each of a person's devices that is not muted or denied, and adds the
@@ -424,7 +428,8 @@ impl Mail {
         .ok_or_else(invalid)?;
         let message = StoredMessage::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_space_for(&message) {
-            let full = || refusal(Refusal::OUTBOX_FULL);
+            let advice = "or drop those to a device that is gone with 'warren remove'";
+            let full = || refusal(&format!("{}, {advice}", Refusal::OUTBOX_FULL));
             let expired = self.store.expire_for(&message).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }

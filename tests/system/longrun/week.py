@@ -7,8 +7,9 @@
            guests ───────────┘        one every 40 minutes, with a new key and a new address; half have a firewall
 
 The nodes are processes of the given program, with their own sockets, threads and state directories. The program must
-load the C library dynamically. Invitations, offers of files, direct messages and MQTT sessions last for a week,
-so they pile up in the first one. The second is judged: in it, as many expire as come.
+load the C library dynamically. Invitations, offers of files and MQTT sessions last for a week, and the recipients of
+direct messages are removed after one. So they all pile up in the first week. The second is judged: in it, as many
+expire as come.
 
 Virtual are the two clocks that warren reads, and its waits: when all nodes wait, the clock jumps to the next timer
 (clock.c). So every timer fires, in order, and none is late. Lines and disks take no virtual time. The kernel's own
@@ -365,6 +366,8 @@ class Week(World):
                 self.count("relay reservations that ended", self.relay.ok("stats")["reservations"] < reservations)
             is_queued = self.desk.does("direct", peerId=guest.id, text=f"come back, {guest.name}")
             self.count("direct messages to peers that never return", is_queued)
+            # Such a message has no age limit.
+            self.later(WEEK, lambda: self.desk.does("remove", peerId=guest.id))
 
         self.later(SILENCE, clear_away)
 

@@ -484,7 +484,7 @@ impl RoomServices {
                 cx.remove_forwards(peer);
             });
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail.with(|mail| mail.expire_messages_to(&|recipient| *recipient == peer, &directory));
+            self.mail.with(|mail| _ = mail.expire_messages_to(&|recipient| *recipient == peer, &directory));
             access
                 .holders
                 .extend(node.with_contacts(self, |contacts, cx| contacts.remaining_access(peer, cx)));

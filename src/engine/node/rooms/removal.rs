@@ -60,8 +60,9 @@ impl RoomServices {
     ) -> Result<Vec<(Room, Refusal)>, Refusal> {
         if origin == Origin::Local {
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail
-                .with(|mail| mail.expire_messages_to(&|recipient| peers.contains(recipient), &directory));
+            self.mail.with(|mail| {
+                removal.direct_messages = mail.expire_messages_to(&|to| peers.contains(to), &directory);
+            });
         }
         let mut refusals = Vec::new();
         for OtherRoom { room, devices, .. } in self.rooms_with(peers, node) {
