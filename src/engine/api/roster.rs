@@ -285,8 +285,6 @@ impl Removal {
             + self.ended_permissions.len()
             + self.services.len()
             + self.transfers
-            + self.forwards
-            + self.direct_messages
             > 0
     }
 }

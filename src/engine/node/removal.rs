@@ -109,6 +109,8 @@ impl Node {
                 (Some((_, refusal)), _) => return Err(refusal.clone()),
                 _ if is_repeated => {}
                 (None, Some(other)) => return Err(Refusal::NotOwner(other.room.clone())),
+                // These give the device no access, so they must not hide that it stays in a room.
+                (None, None) if removal.forwards + removal.direct_messages > 0 => {}
                 (None, None) => return Err(Refusal::NotAMember(removal.peer)),
             }
         }
