@@ -55,8 +55,8 @@ mod tests {
 
     #[test]
     fn only_the_rooms_own_mask_gives_a_hash_back() {
-        let own = Mask::new(&[1; 16]).unwrap();
-        let other = Mask::new(&[2; 16]).unwrap();
+        let own = Mask::new(&[1; 16]).expect("a key");
+        let other = Mask::new(&[2; 16]).expect("a key");
         // Stored histories depend on this value.
         assert_eq!(own.apply(7), 15_256_585_991_191_273_855);
         assert_eq!(own.remove(own.apply(u64::MAX)), u64::MAX);

@@ -8,7 +8,7 @@ use crate::engine::rooms::history::mask::Mask;
 const VALUES: u32 = 3000;
 
 fn mask() -> Mask {
-    Mask::new(&[1; 16]).unwrap()
+    Mask::new(&[1; 16]).expect("a key")
 }
 
 fn subject(number: u32) -> u64 {
