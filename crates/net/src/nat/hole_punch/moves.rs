@@ -102,8 +102,10 @@ mod tests {
     #[test]
     fn the_attempts_begin_again_once_when_the_peer_has_replaced_its_circuit() {
         let streams = Streams::new(Behaviour::default().control(), Default::default());
-        let (peer, start) = (PeerId::random(), Instant::now());
-        let (moved_at, late) = (start + limits::DCUTR_MOVE_LASTS, start + 10 * limits::DCUTR_MOVE_LASTS);
+        let peer = PeerId::random();
+        let start = Instant::now();
+        let moved_at = start + limits::DCUTR_MOVE_LASTS;
+        let late = start + 10 * limits::DCUTR_MOVE_LASTS;
         for (is_inbound, now, due) in
             [(true, moved_at, moved_at), (false, moved_at, late), (true, start, late)]
         {
