@@ -605,11 +605,10 @@ impl Connections {
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
         // A ping waits behind the data that fills a slow link, and for a busy peer. While that data moves, or any
         // packets arrive, the connection is not dead.
-        let is_quic = features::QUIC.is_built
-            && scope::is_quic(&connection.addr)
-            && !scope::is_circuit(&connection.addr);
-        let is_heard =
-            || is_quic && self.carriers.as_ref().is_some_and(|all| all.hears(&peer, CHECK_TIMEOUT, now));
+        let is_heard = || {
+            connection.is_direct_quic()
+                && self.carriers.as_ref().is_some_and(|all| all.hears(&peer, CHECK_TIMEOUT, now))
+        };
         if !is_alive && (self.is_strained || network.is_taking(&peer, id) || is_heard()) {
             return self.checks.request(peer, id, entry.rtt);
         }

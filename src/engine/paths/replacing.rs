@@ -268,6 +268,5 @@ impl Replacing {
 /// Returns the direct QUIC connections to a peer.
 fn quic_connections(table: &ConnectionTable, peer: PeerId) -> impl Iterator<Item = ConnectionId> {
     let all = table.peers.get(&peer).into_iter().flat_map(|entry| &entry.connections);
-    all.filter(|(_, connection)| scope::is_quic(&connection.addr) && !scope::is_circuit(&connection.addr))
-        .map(|(id, _)| *id)
+    all.filter(|(_, connection)| connection.is_direct_quic()).map(|(id, _)| *id)
 }

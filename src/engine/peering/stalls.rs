@@ -17,7 +17,11 @@ use libp2p::{PeerId, swarm::ConnectionId};
 use super::{Connections, Network, is_direct_name, liveness::redial};
 use crate::{
     base::logs,
-    net::{connections::table::ConnectedPeer, relay::limits::RELAY_BURST_PER_PEER, scope},
+    net::{
+        connections::table::{ConnectedPeer, Connection},
+        relay::limits::RELAY_BURST_PER_PEER,
+        scope,
+    },
 };
 
 /// Maximum number of stalls that are handled at a time. Further connections are left to their timeouts.
@@ -85,9 +89,9 @@ impl Stalls {
 /// Whether only a stall may show that a connection is dead, and not a late check. That holds for a direct QUIC
 /// connection beside a newer circuit, since a link that has merely become slow causes such a circuit, too.
 pub(super) fn is_judged_by_stalls(entry: &ConnectedPeer, id: ConnectionId) -> bool {
-    let is_quic = entry.connections.get(&id).is_some_and(|connection| scope::is_quic(&connection.addr));
     let is_newer_circuit = |other: &ConnectionId| *other > id && !entry.is_direct(*other);
-    is_quic && entry.is_direct(id) && entry.connections.keys().any(is_newer_circuit)
+    entry.connections.get(&id).is_some_and(Connection::is_direct_quic)
+        && entry.connections.keys().any(is_newer_circuit)
 }
 
 impl Connections {
@@ -106,9 +110,10 @@ impl Connections {
         }
         // The report does not name the connection. Of several, the oldest is the most likely to be dead.
         let is_handled = |id: ConnectionId| self.stalls.0.iter().any(|stall| stall.connection == id);
-        let suspects = entry.connections.iter().filter(|(id, connection)| {
-            entry.is_direct(**id) && scope::is_quic(&connection.addr) && !is_handled(**id)
-        });
+        let suspects = entry
+            .connections
+            .iter()
+            .filter(|(id, connection)| connection.is_direct_quic() && !is_handled(**id));
         let Some(connection) = suspects.map(|(id, _)| *id).min() else { return };
         // A newer connection has to answer now. It may be left from an earlier stall of a peer that is only busy.
         let mut dial_at = now;

@@ -98,6 +98,13 @@ pub struct Connection {
     pub is_closing: bool,
 }
 
+impl Connection {
+    /// Whether the connection runs over QUIC, and through no relay.
+    pub fn is_direct_quic(&self) -> bool {
+        features::QUIC && scope::is_quic(&self.addr) && !scope::is_circuit(&self.addr)
+    }
+}
+
 /// Parses the boot ID from a warren agent version. This number changes with each start of the program.
 pub fn boot_id(agent: &str) -> Option<u32> {
     let (_, number) = agent.strip_prefix(AGENT)?.rsplit_once(' ')?;

@@ -79,12 +79,8 @@ impl Connection {
     /// reported for that peer, and tunnels to it can send datagrams.
     pub(super) fn register_peer(self, peer: PeerId) -> Self {
         self.connection.monitor_path(peer);
-        let carrier = if features::DATAGRAMS {
-            Some(self.connection.carriers().add(peer, self.connection.reference()))
-        } else {
-            None
-        };
-        Connection { _carrier: carrier, ..self }
+        let carrier = self.connection.carriers().add(peer, self.connection.reference());
+        Connection { _carrier: Some(carrier), ..self }
     }
 
     /// Sends `bytes` on a new HTTP/3 control stream, and returns `false` if the peer does not permit that.

@@ -23,7 +23,7 @@ use libp2p::PeerId;
 use warren_base::{mutex::Mutex, task::wake};
 
 use super::ConnectionRef;
-use crate::transport::limits;
+use crate::{features, transport::limits};
 
 /// Length of the header before the payload of each datagram.
 const HEADER_BYTES: usize = 8;
@@ -90,8 +90,11 @@ impl Carriers {
         peer: PeerId,
         connection: ConnectionRef,
     ) -> Arc<ConnectionRef> {
-        let carriers = self.clone();
-        connection.with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
+        if features::DATAGRAMS {
+            let carriers = self.clone();
+            connection
+                .with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
+        }
         let connection = Arc::new(connection);
         let mut table = self.table();
         table.connections.retain(|(_, other)| other.strong_count() > 0);
@@ -101,12 +104,11 @@ impl Carriers {
 
     /// Whether there is a QUIC connection with a peer, and each has received a packet within `time` before `now`.
     pub fn hears(&self, peer: &PeerId, time: Duration, now: Instant) -> bool {
-        let connections = self.connections(peer);
-        !connections.is_empty() && connections.iter().all(|(heard_at, _)| now < *heard_at + time)
+        self.connections(peer).map(|(heard_at, _)| heard_at).min().is_some_and(|oldest| now < oldest + time)
     }
 
     /// Returns the connections with a peer that have not ended, each with the time of its latest packet.
-    fn connections(&self, peer: &PeerId) -> Vec<(Instant, Arc<ConnectionRef>)> {
+    fn connections(&self, peer: &PeerId) -> impl Iterator<Item = (Instant, Arc<ConnectionRef>)> {
         // The connections are copied out first, because a socket's lock must never be taken while the table
         // is locked.
         let table = self.table();
@@ -116,7 +118,7 @@ impl Carriers {
         let with_time = |connection: Arc<ConnectionRef>| {
             Some((connection.with(|state| state.last_heard_at())??, connection))
         };
-        connections.into_iter().filter_map(with_time).collect()
+        connections.into_iter().filter_map(with_time)
     }
 
     /// Puts a received datagram into the inbox of its tunnel, and drops it if there is no such tunnel.
@@ -196,7 +198,7 @@ impl Carrier {
     /// Returns `None` if there is no QUIC connection with the peer.
     pub fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
         let connections = self.carriers.connections(&self.owner.peer);
-        let (_, connection) = connections.into_iter().max_by_key(|(heard_at, _)| *heard_at)?;
+        let (_, connection) = connections.max_by_key(|(heard_at, _)| *heard_at)?;
         let is_full = connection.with(|state| state.is_full_of_datagrams(cx))?;
         Some(Route { last_part: &mut self.last_part, connection, tag, is_full })
     }
