@@ -44,7 +44,7 @@ fn a_command_fails_unless_its_result_holds_and_may_then_be_repeated() {
             )
         };
         let _pod = guest("pod", "invite --ephemeral plant");
-        let member = guest("member", "invite plant");
+        let mut member = guest("member", "invite plant");
         let keeper = guest("keeper", "invite --keeper plant");
         until("both guests", || {
             let members = ok(&owner, "members");
@@ -92,6 +92,12 @@ fn a_command_fails_unless_its_result_holds_and_may_then_be_repeated() {
             "{useless:?}"
         );
         assert_eq!(owner.node.ask("disallow", &[("peer", &friend.to_string())]).text("error"), "contact");
+
+        // A dropped direct message does not hide that its recipient stays in the room.
+        drop(owner);
+        member.node.done("direct", &[("nick", "office"), ("text", "waits")]);
+        let removal = run(&member, "remove office");
+        assert!(removal.code == Some(1) && removal.stderr.contains("only an owner"), "{removal:?}");
     });
 }
 

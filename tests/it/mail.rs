@@ -260,12 +260,18 @@ fn a_stranger_gets_nothing_and_a_member_its_share_until_it_is_muted() {
     assert_eq!(Json::parse(home.ctl(&["--json", "inbox"]).stdout.trim()).list("messages").len(), 1);
 }
 
+/// Starts a stranger to `recipient`, whose outbox has no space for one more of the returned text.
+fn ada_with_full_outbox(recipient: &Node) -> (Node, String) {
+    let mut ada = Node::beside(recipient, "ada", &[]);
+    let long = "x".repeat(limits::TEXT_BYTES);
+    (0..3).for_each(|_| write(&mut ada, &recipient.peer, &long));
+    (ada, long)
+}
+
 #[test]
 fn a_sender_learns_of_refusals_and_of_a_full_outbox() {
     let bob = Node::start("bob", &["--room", "den"]);
-    let mut ada = Node::beside(&bob, "ada", &[]);
-    let long = "x".repeat(limits::TEXT_BYTES);
-    (0..3).for_each(|_| write(&mut ada, &bob.peer, &long));
+    let (mut ada, long) = ada_with_full_outbox(&bob);
     let (own, longer) = (ada.peer.clone(), long.clone() + "x");
     for (to, text, part) in [
         (&*bob.peer, &*long, "outbox is full"),
@@ -285,9 +291,7 @@ fn a_sender_learns_of_refusals_and_of_a_full_outbox() {
 #[test]
 fn removing_a_stranger_frees_its_part_of_the_outbox() {
     let bob = Node::start("bob", &["--room", "den"]);
-    let mut ada = Node::beside(&bob, "ada", &[]);
-    let long = "x".repeat(limits::TEXT_BYTES);
-    (0..3).for_each(|_| write(&mut ada, &bob.peer, &long));
+    let (mut ada, long) = ada_with_full_outbox(&bob);
     let refusal = ada.ask("direct", &[("nick", &bob.peer), ("text", &long)]);
     assert!(refusal.text("message").contains("'warren remove'"), "{refusal:?}");
     let answer = ada.ask("remove", &[("peerId", &bob.peer)]);
