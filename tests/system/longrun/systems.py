@@ -22,6 +22,7 @@ class System(abc.ABC):
     STATE: str
     CONFIGURATION: str
     # Lines for its shell.
+    ALLOW_PUBLIC_ROOMS: str
     START: str
     RELOAD: str
     IS_ENABLED: str
@@ -107,6 +108,7 @@ class Debian(System):
     """It has its own systemd, and a layer over `tree` that is thrown away."""
 
     INIT, STATE, CONFIGURATION = "systemd", "/var/lib/warren", "/etc/warren/warren.conf"
+    ALLOW_PUBLIC_ROOMS = "rm /etc/warren/warren.env"
     START, RELOAD = "systemctl enable --now warren", "systemctl reload warren"
     IS_ENABLED, PID = "systemctl is-enabled warren", "systemctl show -P MainPID warren"
     LOG = "journalctl -q -o short-precise -u warren"
@@ -149,6 +151,7 @@ class OpenWrt(System):
     """A copy of a root of openwrt/tests/root, with its procd."""
 
     INIT, STATE, CONFIGURATION = "tail", "/etc/warren", "/etc/config/warren"
+    ALLOW_PUBLIC_ROOMS = "uci set warren.main.public_rooms=1; uci commit"
     START = "uci set warren.main.enabled=1; uci del_list warren.main.room=lobby; uci commit; /etc/init.d/warren start"
     RELOAD, IS_ENABLED = "/etc/init.d/warren reload", "/etc/init.d/warren enabled && echo enabled"
     # The jail around it has the same name.

@@ -38,6 +38,7 @@ class Packaged:
         return ["garden"]
 
     def configure(self) -> None:
+        self.system.run(self.system.ALLOW_PUBLIC_ROOMS)
         self.system.configure("nick", self.name)
         self.system.configure("room", "garden")
 
