@@ -23,6 +23,8 @@ TOOLS = "apt-get cpio depmod fdtput mkfs.ext4 mkfs.vfat mksquashfs readelf ssh-k
 CLEAN_MARKER = bytes.fromhex("8519 0320 0c000000 b1b01ee4")
 # The start of the board's memory, plus the TEXT_OFFSET of Debian's kernel.
 ARM_ENTRY = 0x80208000
+# qemu counts whole nanoseconds, although the board states 1.125 GHz. The router's clock would lose a ninth of the time.
+ARM_TIMER_HZ = 1_000_000_000
 # More than the files of an hour's load. The images are sparse.
 STICK_BYTES = 1 << 30
 EARLY_MODULES = "squashfs jffs2 overlay"
@@ -38,6 +40,7 @@ def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt:
         shutil.copy(next(tree.glob(f"usr/lib/linux-image-*/{board.device_tree}")), folder / "dtb")
         # That is 80 MB for video.
         host.run("fdtput", "--remove", "dtb", "/reserved-memory")
+        host.run("fdtput", "--type=u", "dtb", "/timer", "clock-frequency", str(ARM_TIMER_HZ))
 
     add_base(host, tree, early, f"{board.drivers} {EARLY_MODULES}")
     install(HERE / "guest/preinit", early / "init")

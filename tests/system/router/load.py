@@ -22,6 +22,8 @@ SHELL_CEILING_SECONDS = 10
 RECOVERY_SECONDS = 30
 # Between two samples, and between two lines.
 SAMPLE_SECONDS, LINE_SECONDS = 2, 15
+# Setting the router's clock and reading it each take a shell. A larger lag shows a timer with a wrong frequency.
+MAX_LAG_SECONDS = 2 * SHELL_CEILING_SECONDS
 # Root writes so much to /etc for each line: more than a configuration file has.
 WRITE_BYTES = 16_384
 METRICS_PORT = 9464
@@ -52,6 +54,8 @@ def play(arguments: argparse.Namespace) -> bool:
             watch.keep(RECOVERY_SECONDS)
             use_afterwards(box, traffic)
             watch.keep(SAMPLE_SECONDS)
+            lag = time.time() - int(box.sh("date +%s"))
+            verdicts.append(report(abs(lag) < MAX_LAG_SECONDS, f"the emulated clock is {lag:.0f} s behind"))
         except Failed as failure:
             verdicts.append(report(False, str(failure)))
         traffic.over.set()
