@@ -105,14 +105,18 @@ impl Node {
         if !removal.has_ended_anything() && reasons.is_empty() {
             // A local client may repeat a removal, for example after it has fixed the configuration.
             let is_repeated = origin == Origin::Local && peers.iter().any(|peer| self.was_removed(peer));
-            match (refusals.first(), removal.other_rooms.first()) {
-                (Some((_, refusal)), _) => return Err(refusal.clone()),
-                _ if is_repeated => {}
-                (None, Some(other)) => return Err(Refusal::NotOwner(other.room.clone())),
-                // These give the device no access, so they must not hide that it stays in a room.
-                (None, None) if removal.forwards + removal.direct_messages > 0 => {}
-                (None, None) => return Err(Refusal::NotAMember(removal.peer)),
-            }
+            let has_dropped = removal.forwards + removal.direct_messages > 0;
+            let failure = match (refusals.first(), removal.other_rooms.first()) {
+                (Some((_, refusal)), _) => Some(refusal.clone()),
+                _ if is_repeated => None,
+                (None, Some(other)) => Some(Refusal::NotOwner(other.room.clone())),
+                (None, None) => (!has_dropped).then_some(Refusal::NotAMember(removal.peer)),
+            };
+            return match failure {
+                Some(refusal) if !has_dropped => Err(refusal),
+                // Even the answer to a failed removal has to list what it has dropped.
+                failure => Ok(Removal { failure, ..removal }),
+            };
         }
         reasons.extend(refusals.iter().map(|(room, refusal)| format!("it is still in '{room}': {refusal}")));
         if !reasons.is_empty() {
