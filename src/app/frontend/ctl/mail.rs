@@ -49,7 +49,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         None => Ok(()),
     });
     result.map_err(|error| {
-        outcome::undelivered(format!("{error}; it stays in the outbox, so do not send it again"))
+        outcome::undelivered(format!(
+            "{error}; it keeps waiting, as 'warren inbox' shows, so do not send it again"
+        ))
     })
 }
 
