@@ -17,13 +17,15 @@ pub mod envelope {
     pub use crate::engine::rooms::envelope::{Body, Envelope, open, read, seal};
 }
 
-#[cfg(feature = "web")]
 pub mod frontend {
+    #[cfg(feature = "web")]
     pub use crate::app::frontend::{
         http::take_request,
+        web::{Frames, Next},
+    };
+    pub use crate::app::frontend::{
         json::error as json_error,
         stdio::{Line, Lines},
-        web::{Frames, Next},
     };
 }
 

@@ -3,6 +3,6 @@
 use super::NatReport;
 use crate::app::config::subcommands::NatConfig;
 
-pub fn run(_: &NatConfig) -> Result<NatReport, String> {
+pub(crate) fn run(_: &NatConfig) -> Result<NatReport, String> {
     Err("this warren was built without STUN".into())
 }

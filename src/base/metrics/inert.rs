@@ -6,16 +6,16 @@ use super::{DialOutcome, PunchMethod, PunchOutcome, Recall, Validation};
 use crate::base::model::Room;
 
 #[derive(Default)]
-pub struct Metrics(());
+pub(crate) struct Metrics(());
 
 impl Metrics {
-    pub fn joined(&mut self, _: &Room) {}
+    pub(crate) fn joined(&mut self, _: &Room) {}
 
-    pub fn left(&mut self, _: &Room) {}
+    pub(crate) fn left(&mut self, _: &Room) {}
 
-    pub fn published(&mut self, _: &Room, _: usize) {}
+    pub(crate) fn published(&mut self, _: &Room, _: usize) {}
 
-    pub fn validated(&mut self, _: &Room, _: Validation) {}
+    pub(crate) fn validated(&mut self, _: &Room, _: Validation) {}
 
     pub(crate) fn lost(&mut self, _: &Room, _: u32) {}
 
@@ -23,13 +23,13 @@ impl Metrics {
         Vec::new()
     }
 
-    pub fn dialled(&mut self, _: DialOutcome) {}
+    pub(crate) fn dialled(&mut self, _: DialOutcome) {}
 
-    pub fn pinged(&mut self, _: Duration) {}
+    pub(crate) fn pinged(&mut self, _: Duration) {}
 
-    pub fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
+    pub(crate) fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
 
-    pub fn recalled(&mut self, _: Recall) {}
+    pub(crate) fn recalled(&mut self, _: Recall) {}
 
-    pub fn queried(&mut self, _: bool, _: bool) {}
+    pub(crate) fn queried(&mut self, _: bool, _: bool) {}
 }

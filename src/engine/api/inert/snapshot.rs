@@ -1,7 +1,7 @@
 //! Replaces the module `snapshot`, which collects a node's counters for Prometheus, in a build without
 //! metrics. Nothing requests the counters in such a build.
 
-pub enum SnapshotRequest {}
+pub(crate) enum SnapshotRequest {}
 
 pub(super) type SnapshotSender = ();
 pub(super) type SnapshotReceiver = ();
@@ -10,6 +10,6 @@ pub(super) fn snapshot_channel() -> (SnapshotSender, SnapshotReceiver) {
     ((), ())
 }
 
-pub async fn next_snapshot_request(_: &SnapshotReceiver) -> SnapshotRequest {
+pub(crate) async fn next_snapshot_request(_: &SnapshotReceiver) -> SnapshotRequest {
     std::future::pending().await
 }
