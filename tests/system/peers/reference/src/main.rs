@@ -9,6 +9,11 @@
 //! It is outside warren's workspace, so that warren's size profile does not reach it. One setting
 //! differs from upstream's: connections outside the mesh stay open for an hour instead of 10 s.
 
+#![expect(
+    unreachable_code,
+    reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur"
+)]
+
 mod gossip;
 mod key;
 

@@ -1,5 +1,10 @@
 //! One peer that uses a relay, a task of its own.
 
+#![expect(
+    unreachable_code,
+    reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur"
+)]
+
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 

@@ -1,5 +1,10 @@
 //! The yardstick: a relay as a user of upstream libp2p writes it, on tokio. It gives what `warren relay` gives.
 
+#![expect(
+    unreachable_code,
+    reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur"
+)]
+
 use std::time::Duration;
 
 use anyhow::Result;

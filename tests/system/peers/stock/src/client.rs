@@ -1,5 +1,10 @@
 //! A peer that knows one server. Each command is one call of upstream's, and each line is one of its events.
 
+#![expect(
+    unreachable_code,
+    reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur"
+)]
+
 use anyhow::{Result, bail};
 use argh::FromArgs;
 use futures::StreamExt;

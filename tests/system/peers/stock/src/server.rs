@@ -1,5 +1,10 @@
 //! Upstream's servers for what `warren relay` offers to other programs.
 
+#![expect(
+    unreachable_code,
+    reason = "`derive(NetworkBehaviour)` also passes on the events that cannot occur"
+)]
+
 use anyhow::Result;
 use argh::FromArgs;
 use futures::StreamExt;
