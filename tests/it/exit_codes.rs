@@ -94,9 +94,10 @@ fn a_command_fails_unless_its_result_holds_and_may_then_be_repeated() {
         assert_eq!(owner.node.ask("disallow", &[("peer", &friend.to_string())]).text("error"), "contact");
 
         // The command reports both that the recipient stays in the room, and that its message is dropped.
+        let office = owner.node.peer.clone();
         drop(owner);
-        member.node.done("direct", &[("nick", "office"), ("text", "waits")]);
-        let removal = run(&member, "remove office");
+        member.node.done("direct", &[("peerId", &office), ("text", "waits")]);
+        let removal = run(&member, &format!("remove {office}"));
         assert!(removal.code == Some(1) && removal.stderr.contains("only an owner"), "{removal:?}");
         assert!(removal.stderr.contains("dropped 1 undelivered direct message"), "{removal:?}");
     });
