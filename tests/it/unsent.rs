@@ -259,21 +259,19 @@ fn piped_lines_wait_for_a_member_and_keep_their_order() {
 
 #[test]
 fn piped_lines_wait_for_the_next_member_if_the_last_one_leaves() {
-    in_virtual_time(|| {
-        let dir = Dir::new();
-        let mut bob = Node::start("bob", &["--room", "den"]);
-        let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", "den"]].concat();
-        let mut chat = Program::start("chat", &dir, &words);
-        let addr = chat.line_with("listening on ").rsplit(' ').next().expect("an address").to_owned();
-        chat.write("a line\n".repeat(2000));
-        bob.hear("a line");
-        bob.done("leave", &[("room", "den")]);
-        chat.line_with(" left den");
-        chat.write("the end\n");
-        Node::start("cy", &["--room", "den", "--bootstrap", &addr]).hear("the end");
-        chat.close_input();
-        assert_eq!(chat.ends_within(PATIENCE), Some(0), "{}", chat.log());
-    });
+    let dir = Dir::new();
+    let mut bob = Node::start("bob", &["--room", "den"]);
+    let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", "den"]].concat();
+    let mut chat = Program::start("chat", &dir, &words);
+    let addr = chat.line_with("listening on ").rsplit(' ').next().expect("an address").to_owned();
+    chat.write("a line\n".repeat(2000));
+    bob.hear("a line");
+    bob.done("leave", &[("room", "den")]);
+    chat.line_with(" left den");
+    chat.write("the end\n");
+    Node::start("cy", &["--room", "den", "--bootstrap", &addr]).hear("the end");
+    chat.close_input();
+    assert_eq!(chat.ends_within(PATIENCE), Some(0), "{}", chat.log());
 }
 
 #[test]
