@@ -101,19 +101,18 @@ export function drawing(name, size, ...paths) {
   return svg;
 }
 
-const ICONS = {
+/** The icons of both pages. node.js adds those of the node's page. */
+export const ICONS = {
   private: "M6 11h12v9H6zM8 11V8a4 4 0 0 1 8 0v3",
   public: "M3 12a9 9 0 0 0 18 0 9 9 0 0 0-18 0h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
   people: "M5 8a4 4 0 0 0 8 0 4 4 0 0 0-8 0M2 21c0-8 14-8 14 0M16 4c4 1 4 7 0 8M19 16q3 1 3 5",
   file: "M6 3h8l5 5v13H6zM13 3v6h6",
-  devices: "M7 7h10v10H7zM10 3v4M14 3v4M10 17v4M14 17v4M3 10h4M3 14h4M17 10h4M17 14h4",
   net: "M3 12h4l3-8 4 16 3-8h4",
   reply: "M10 6l-6 6 6 6M4 12h10q6 0 6 7",
   edit: "M4 20v-4L16 4l4 4L8 20z",
   delete: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
   waiting: "M3 12a9 9 0 0 0 18 0 9 9 0 0 0-18 0M12 7v5l4 2",
   delivered: "M4 13l5 5L20 7",
-  search: "M4 10a6 6 0 0 0 12 0 6 6 0 0 0-12 0M15 15l5 5",
   back: "M15 5l-7 7 7 7",
   plus: "M12 5v14M5 12h14",
   close: "M6 6l12 12M18 6 6 18",

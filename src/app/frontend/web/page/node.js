@@ -8,7 +8,7 @@ import "./reach.js";
 import "./search.js";
 import "./slash.js";
 import { readParts, writeParts } from "./bytes.js";
-import { $, complain, reveal, stored, submit } from "./dom.js";
+import { $, ICONS, complain, reveal, stored, submit } from "./dom.js";
 import { sendFile } from "./files.js";
 import { forgetHash, hasForeignHash } from "./place.js";
 import { app, on } from "./state.js";
@@ -113,6 +113,11 @@ const ask = (command) => new Promise((done, fail) => {
   if (socket?.readyState !== WebSocket.OPEN) return fail({ message: "not connected to the node" });
   asks.set(++asked, (answer) => (answer.event === "ok" ? done : fail)(answer));
   socket.send(JSON.stringify({ ...command, id: asked }));
+});
+
+Object.assign(ICONS, {
+  devices: "M7 7h10v10H7zM10 3v4M14 3v4M10 17v4M14 17v4M3 10h4M3 14h4M17 10h4M17 14h4",
+  search: "M4 10a6 6 0 0 0 12 0 6 6 0 0 0-12 0M15 15l5 5",
 });
 
 start({
