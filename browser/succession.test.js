@@ -110,6 +110,20 @@ test("a newcomer takes only the past that its invitation's key has endorsed", ()
   assert.equal(page(second, pastWith(thief), false).access.lineage.code, undefined);
 });
 
+test("a newcomer follows only a later recovery by the code that its invitation's key has endorsed", () => {
+  const signature = second.sign(concat("warren-lineage:", ROOM, bigEndian(1, 4), first.key, code.key));
+  const endorsement = field(6, [8, 1], field(2, code.key), field(3, signature));
+  const opens = (signer, number, ...past) => {
+    const room = new Client(bob.secret, () => {}).join(invitationBy(second));
+    const links = [link(CODE, first, signer), link(RECOVERY, signer, second, 1), link(RECOVERY, signer, third, number)];
+    const present = field(3, third.sign(concat("warren-lineage:", ROOM, bigEndian(number, 4), first.key, signer.key)));
+    room.onNews({ notice: noticeOf(third, 1), lineage: lineageOf(...links, present, ...past) });
+    return Boolean(room.topic);
+  };
+  assert.equal(opens(code, 2, endorsement), true);
+  assert.deepEqual([opens(code, 2), opens(thief, 2, endorsement), opens(code, 1, endorsement)], [false, false, false]);
+});
+
 test("two links from one code hold the room over a reload, until a new invitation chooses a side", () => {
   const [renewed, stolen] = ["renewed", "stolen"].map((word) => signer(hash(word)));
   const sideOf = (next, head) => [link(CODE, first, code), link(CODE, code, next), link(RECOVERY, next, head, 1),

@@ -51,6 +51,7 @@ export const FORKS = 8;
 export const FORK_EPOCHS = PRIVATE_EPOCHS / 2;
 export const SUCCESSIONS = 64;
 export const RECOVERIES = 32;
+export const PAST_ENDORSEMENTS = 16;
 export const LINKS = SUCCESSIONS + 2 * RECOVERIES;
 export const LINEAGE_BYTES = (LINKS + 1) * 180;
 export const DIGEST_BYTES = 16;

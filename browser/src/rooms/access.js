@@ -291,7 +291,7 @@ export class Access {
   #lineageFrom(isNamed, notice, offered) {
     const named = [...offered.keys, notice.owner].find(isNamed);
     if (!named) return;
-    const lineage = new Lineage(named);
+    const lineage = new Lineage(offered.provesRecovery(this.secret.room, named, notice.owner) ? notice.owner : named);
     lineage.absorb(this.secret.room, offered);
     if (!lineage.heads.includes(notice.owner)) return;
     const opened = this.#unlock(notice);

@@ -16,7 +16,15 @@ const Link = message({
   seal: [5, bytes],
   signature: [6, bytes],
 });
-const Wire = message({ root: [1, hexBytes], links: [2, repeated(Link)], endorsement: [3, bytes], rival: [4, Link], settled: [5, uint32] });
+const Endorsement = message({ number: [1, uint32], to: [2, hexBytes], signature: [3, bytes] });
+const Wire = message({
+  root: [1, hexBytes],
+  links: [2, repeated(Link)],
+  endorsement: [3, bytes],
+  rival: [4, Link],
+  settled: [5, uint32],
+  pastEndorsements: [6, repeated(Endorsement)],
+});
 
 export class Lineage {
   /** @type {Link[]} */
@@ -26,6 +34,8 @@ export class Lineage {
   rival;
   /** How many of the first codes can no longer start a dispute at this page, since its invitation vouches for a later one. */
   settled = 0;
+  /** @type {Pick<Link, "number" | "to" | "signature">[]} Former heads have endorsed the code `to` after that recovery. Only nodes keep them. */
+  pastEndorsements = [];
 
   /** @param {string} root The first owners' key. */
   constructor(root = "") {
@@ -109,6 +119,23 @@ export class Lineage {
     const { heads } = this;
     if (heads.length !== 1 || !endorsement.length || equal(endorsement, this.endorsement)) return;
     if (isSigned(fromHex(heads[0]), this.#endorsed(room), endorsement)) this.endorsement = endorsement;
+  }
+
+  /**
+   * Whether this lineage, which is a peer's, proves that a code which the key `former` has endorsed has overruled that key,
+   * and that `head` is a head since then.
+   * @param {Uint8Array} room
+   * @param {string} former
+   * @param {string} head
+   */
+  provesRecovery(room, former, head) {
+    const endorsement = this.pastEndorsements.slice(-limits.PAST_ENDORSEMENTS)
+      .findLast(({ number, to, signature }) => isSigned(fromHex(former), this.#endorsed(room, number, to), signature));
+    if (!endorsement) return false;
+    const since = new Lineage(former);
+    since.links.push({ ...endorsement, kind: CODE, from: former, seal: EMPTY });
+    since.absorb(room, this);
+    return since.heads.includes(head) && since.recoveryBefore(head) > endorsement.number;
   }
 
   /**
@@ -220,7 +247,7 @@ export class Lineage {
   }
 
   /** @param {Uint8Array} room */
-  #endorsed(room) {
-    return concat("warren-lineage:", room, bigEndian(this.#recoveries()[0]?.number ?? 0, 4), fromHex(this.root + (this.code ?? "")));
+  #endorsed(room, recovery = this.#recoveries()[0]?.number ?? 0, code = this.code ?? "") {
+    return concat("warren-lineage:", room, bigEndian(recovery, 4), fromHex(this.root + code));
   }
 }

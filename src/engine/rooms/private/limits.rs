@@ -49,7 +49,12 @@ pub(crate) const RECOVERIES: usize = 32;
 /// Maximum number of links of all kinds in a lineage.
 pub(crate) const LINKS: usize = SUCCESSIONS + 2 * RECOVERIES;
 
-/// Maximum bytes of a lineage. A link has at most 180.
+/// Maximum number of past endorsements in a lineage, at 110 bytes each. An invitation survives a recovery if
+/// its owners' key is among that many of the latest.
+pub(crate) const PAST_ENDORSEMENTS: usize = 16;
+
+/// Maximum bytes of a lineage. A link has at most 180. A succession has only 140, which leaves room for the
+/// past endorsements.
 pub(crate) const LINEAGE_BYTES: usize = (LINKS + 1) * 180;
 
 /// Maximum number of devices per room whose last-seen time a node records, at up to 100 bytes each. It is as
@@ -59,6 +64,8 @@ pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_
 /// Maximum number of connected peers per room whose wish to be admitted a member passes on to the owners. An
 /// owner checks a signature for each. Further ones get their turn when they ask again.
 pub(crate) const APPLICANTS: usize = 16;
+
+const _: () = assert!(PAST_ENDORSEMENTS * 110 < SUCCESSIONS * (180 - 140));
 
 const _: () = assert!(
     NOTICE_BYTES

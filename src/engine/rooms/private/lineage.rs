@@ -24,6 +24,12 @@
 //!                            // the root and the present code's key
 //!   Link   rival       = 4;  // a second link from a code that `links` replaces with another code
 //!   uint32 settled     = 5;  // only in the node's own file
+//!   repeated Endorsement past_endorsements = 6;  // not in a notice
+//! }
+//! message Endorsement {
+//!   uint32 recovery_number = 1;  // this field and the next are as they were when it was signed
+//!   bytes  code            = 2;
+//!   bytes  signature       = 3;
 //! }
 //! message Link {
 //!   uint32 kind      = 1;  // 1 a succession, 2 a code, 3 a recovery
@@ -57,8 +63,8 @@ const RECOVERY: u32 = 3;
 
 /// The chain of signed links between a room's owners' keys and recovery codes.
 ///
-/// A lineage that was decoded from a peer's bytes is unverified. Pass it only to [`Lineage::absorb`] and
-/// [`Lineage::adopt`].
+/// A lineage that was decoded from a peer's bytes is unverified. Pass it only to [`Lineage::absorb`],
+/// [`Lineage::adopt`] and [`Lineage::proves_recovery`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Lineage {
     #[prost(bytes = "vec", tag = "1")]
@@ -77,6 +83,20 @@ pub(super) struct Lineage {
     /// it.
     #[prost(uint32, tag = "5")]
     pub(super) settled: u32,
+    /// The latest endorsements that this node has held, oldest first. See [`Self::proves_recovery`].
+    #[prost(message, repeated, tag = "6")]
+    past_endorsements: Vec<Endorsement>,
+}
+
+/// The signature by which a former head has vouched for a code.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Endorsement {
+    #[prost(uint32, tag = "1")]
+    recovery_number: u32,
+    #[prost(bytes = "vec", tag = "2")]
+    code: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    signature: Vec<u8>,
 }
 
 /// Who may have signed the link of a room's first recovery code.
@@ -217,6 +237,11 @@ impl Lineage {
         Lineage { rival, settled: 0, ..self.clone() }
     }
 
+    /// Returns the lineage as a notice has it. Whoever can read that needs no past endorsement.
+    pub(super) fn for_notice(&self) -> Lineage {
+        Lineage { past_endorsements: Vec::new(), ..self.for_peers() }
+    }
+
     /// Returns the number of the recovery that is in force, or 0 if there is none.
     pub(super) fn recovery_number(&self) -> u32 {
         self.recoveries().map(|link| link.number).max().unwrap_or(0)
@@ -282,11 +307,11 @@ impl Lineage {
         }
         // Rebuild the chain from the offered root, with the links of both lineages.
         let root = offered.root.clone();
-        let endorsement = offered.endorsement.clone();
-        let mut combined = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
+        let mut combined = Lineage { root, links: Vec::new(), endorsement: Vec::new(), ..self.clone() };
         for link in offered.links.iter().chain(&self.links) {
             combined.add(room, link, FirstCodeSigner::Any);
         }
+        combined.endorsement.clone_from(&offered.endorsement);
         let keeps_own_root = combined.has_owners_key(&self.root);
         let keeps_own_codes = brings_first_code || combined.of_kind(CODE).eq(self.of_kind(CODE));
         if !keeps_own_root || !keeps_own_codes {
@@ -311,6 +336,24 @@ impl Lineage {
             combined.absorb(room, offered);
             *self = combined;
         }
+    }
+
+    /// Whether this lineage, which may be a peer's, proves that a recovery has overruled the owners' key
+    /// `former`, and that `head` is a head since then.
+    ///
+    /// No link leads from an overruled key to a recovery. A newcomer that knows only `former` therefore needs
+    /// an endorsement by that key, which says which code may recover the room.
+    pub(super) fn proves_recovery(&self, room: &RoomId, former: &[u8], head: &[u8]) -> bool {
+        let is_by_former = |past: &&Endorsement| {
+            is_signed(former, &self.endorsed_with(room, past.recovery_number, &past.code), &past.signature)
+        };
+        let mut endorsements = self.past_endorsements.iter().rev().take(limits::PAST_ENDORSEMENTS);
+        let Some(endorsement) = endorsements.find(is_by_former) else { return false };
+        let mut since = Lineage::new(former);
+        since.links.push(Link { kind: CODE, to: endorsement.code.clone(), ..Link::default() });
+        since.absorb(room, self);
+        // An earlier recovery does not count: its key may be the stolen one that `former` has overruled.
+        since.recovery_number() > endorsement.recovery_number && since.heads().contains(&head)
     }
 
     /// Hands the room from one owners' key to another.
@@ -383,6 +426,7 @@ impl Lineage {
         if !may_sign || !link.is_signed(room) {
             return;
         }
+        self.keep_endorsement();
         self.links.push(link.clone());
         let max_links = if link.kind == SUCCESSION { limits::SUCCESSIONS } else { limits::RECOVERIES };
         if self.of_kind(link.kind).count() > max_links {
@@ -394,6 +438,23 @@ impl Lineage {
             };
             let at = self.links.iter().rposition(is_overruled).unwrap_or(self.links.len() - 1);
             self.links.remove(at);
+        }
+    }
+
+    /// Adds the endorsement to the past ones, before a new link can change what it covers.
+    fn keep_endorsement(&mut self) {
+        let Some(code) = self.code() else { return };
+        let is_kept = self.past_endorsements.iter().any(|past| past.signature == self.endorsement);
+        if is_kept || self.endorsement.is_empty() {
+            return;
+        }
+        self.past_endorsements.push(Endorsement {
+            recovery_number: self.recovery_number(),
+            code: code.to.clone(),
+            signature: self.endorsement.clone(),
+        });
+        if self.past_endorsements.len() > limits::PAST_ENDORSEMENTS {
+            self.past_endorsements.remove(0);
         }
     }
 
@@ -450,8 +511,12 @@ impl Lineage {
 
     /// Returns the bytes that an endorsement signs.
     fn endorsed_bytes(&self, room: &RoomId) -> Vec<u8> {
-        let code = self.code().map_or(&[][..], |code| &code.to);
-        [b"warren-lineage:", &room[..], &self.recovery_number().to_be_bytes(), &self.root, code].concat()
+        self.endorsed_with(room, self.recovery_number(), self.code().map_or(&[], |code| &code.to))
+    }
+
+    /// Returns the bytes that an endorsement has signed at the time of a given recovery and code.
+    fn endorsed_with(&self, room: &RoomId, recovery_number: u32, code: &[u8]) -> Vec<u8> {
+        [b"warren-lineage:", &room[..], &recovery_number.to_be_bytes(), &self.root, code].concat()
     }
 }
 

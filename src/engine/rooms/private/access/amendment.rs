@@ -466,7 +466,7 @@ impl Amendment<'_> {
         // If the room has a code that this node's lineage lacks, the lineage is incomplete and is left out.
         let is_lineage_complete = lineage.code().is_some() || view.state.code_key.is_empty();
         let settled = lineage.settled;
-        let lineage = lineage.for_peers().encode_to_vec();
+        let lineage = lineage.for_notice().encode_to_vec();
         let issue = |lineage: &[u8]| {
             let state = State { lineage: lineage.into(), ..state.clone() };
             Draft { room: &access.id, epoch, time, secret: &secret, owners_secret, state }.issue()

@@ -74,6 +74,43 @@ fn a_newcomer_takes_only_the_past_that_its_head_has_endorsed() {
 }
 
 #[test]
+fn a_past_endorsement_proves_only_a_later_recovery_by_its_code() {
+    let recovered = |mut lineage: Lineage, by: u8, to: u8| {
+        lineage.recover(&ROOM, &code(by), &key(to)).expect("the code");
+        lineage.endorse(&ROOM, &pair(to));
+        lineage
+    };
+    let once = recovered(lineage(1, [1]), 1, 5);
+    let honest = recovered(recovered(once.clone(), 1, 6), 1, 7);
+    for former in [1, 5, 6] {
+        assert!(honest.proves_recovery(&ROOM, &key(former), &key(7)), "{former}");
+    }
+    assert!(!honest.proves_recovery(&ROOM, &key(1), &key(6)), "that head is overruled");
+    assert!(!honest.proves_recovery(&ROOM, &key(2), &key(7)), "that key has endorsed nothing");
+
+    // A thief's code claims to be the predecessor of the real one.
+    let mut other_code = recovered(recovered(recovered(lineage(2, [1]), 2, 5), 2, 6), 2, 9);
+    other_code.set_code(&ROOM, &code(2).signer, &code(1)).expect("its code");
+    for (mut forged, head) in [(other_code, 9), (once, 5)] {
+        forged.past_endorsements.clone_from(&honest.past_endorsements);
+        assert!(!forged.proves_recovery(&ROOM, &key(6), &key(head)), "{head}");
+    }
+}
+
+#[test]
+fn a_lineage_keeps_the_latest_endorsements() {
+    let mut lineage = lineage(1, []);
+    let last = 2 * limits::PAST_ENDORSEMENTS as u8;
+    for head in 1..=last {
+        lineage.succeed(&ROOM, &pair(head - 1), &key(head)).expect("the head");
+        lineage.endorse(&ROOM, &pair(head));
+    }
+    lineage.recover(&ROOM, &code(1), &key(200)).expect("the code");
+    let proven = (0..=last).filter(|former| lineage.proves_recovery(&ROOM, &key(*former), &key(200)));
+    assert!(proven.eq(last / 2 + 1..=last));
+}
+
+#[test]
 fn a_link_of_another_room_or_with_another_target_does_not_count() {
     let mut changed = lineage(1, [1]);
     changed.links[1].to = key(2);

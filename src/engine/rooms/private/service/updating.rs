@@ -149,8 +149,8 @@ impl ClosedRoom {
                     self.notice = Some(bundle.notice.into());
                     return Err(Denied::NotInvited);
                 }
-                // The former lineage includes the invitation's key, so its refusal is final: it proves
-                // recoveries that a newcomer, who has only that key, cannot check.
+                // The former lineage includes the invitation's key, so its refusal is final: it knows all
+                // that a newcomer with that key could check.
                 (Err(_), Some(notice)) if former.lineage.keys().any(|key| self.secret.is_of(key)) => {
                     return Err(self.record_refusal(notice));
                 }
@@ -166,7 +166,7 @@ impl ClosedRoom {
     }
 
     /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code
-    /// names.
+    /// names, and a recovery by a code for which that key has vouched.
     fn open_as_newcomer(
         &mut self,
         notice: &Notice,
@@ -175,11 +175,13 @@ impl ClosedRoom {
     ) -> Result<Box<Access>, Denied> {
         let offered_lineage = Lineage::read(bundle.lineage);
         // An invitation names one owners' key, and a code its own key. Find that key among the offered ones.
-        let trusted_key = offered_lineage
+        let named_key = offered_lineage
             .keys()
             .chain([&notice.owners_key])
             .find(|key| self.secret.is_of(key))
             .ok_or(Denied::Forged)?;
+        let is_recovered = offered_lineage.proves_recovery(&self.secret.room, named_key, &notice.owners_key);
+        let trusted_key = if is_recovered { &notice.owners_key } else { named_key };
         let (root, ticket) = if self.has_recovery_secret() {
             self.trust_by_code(&offered_lineage)?
         } else {

@@ -50,6 +50,7 @@ enum Field {
     Peer,
     Link,
     Lineage,
+    Endorsement,
     Bytes,
 }
 
@@ -89,7 +90,7 @@ impl Part {
     fn fields(self) -> &'static [Field] {
         use Field::*;
         match self {
-            Part::Lineage => &[Signer, Link, Bytes, Link, Number],
+            Part::Lineage => &[Signer, Link, Bytes, Link, Number, Endorsement],
             Part::Link => &[Number, Signer, Signer, Number, Seal, Bytes],
             Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
             Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage, Bytes],
@@ -199,9 +200,10 @@ impl Forger {
         Fields::read(&draft.issue().expect("a notice"))
     }
 
-    /// Tries to make the intruder's key the head: by a succession, by a code of its own, or as the room's first key.
+    /// Tries to make the intruder's key the head: by a succession, by a code of its own that a link or a past endorsement
+    /// names, or as the room's first key.
     fn takeover(&self, mut lineage: Fields) -> Fields {
-        match fastrand::u8(..4) {
+        match fastrand::u8(..5) {
             0 => {
                 lineage.0.insert(1, (2 << 3 | 2, self.link(2, self.any_secret())));
                 lineage.0.insert(2, (2 << 3 | 2, self.link(3, INTRUDER)));
@@ -209,6 +211,10 @@ impl Forger {
             1 => {
                 lineage.set(1, &key_of(INTRUDER));
                 lineage.0[1].1 = self.signed(Fields::read(&lineage.0[1].1), INTRUDER);
+            }
+            2 => {
+                lineage.0.push((2 << 3 | 2, self.link(3, INTRUDER)));
+                lineage.0.push((6 << 3 | 2, self.past_endorsement()));
             }
             _ => lineage.0.push((2 << 3 | 2, self.link(1, self.secrets[0]))),
         }
@@ -251,6 +257,7 @@ impl Forger {
             Field::Peer => (2, intruder().signer.public().to_peer_id().to_bytes()),
             Field::Link => (2, self.link(fastrand::u8(1..4), self.any_secret())),
             Field::Lineage => (2, self.takeover(Fields::read(&self.past[0].0.lineage)).encode()),
+            Field::Endorsement => (2, self.past_endorsement()),
             // These two bytes are also a text, and a message with an unknown field.
             Field::Bytes => (2, b"xx".into()),
         };
@@ -263,6 +270,16 @@ impl Forger {
         link.set(3, &key_of(INTRUDER));
         link.set(5, &intruder().seal_key());
         self.signed(link, from)
+    }
+
+    /// An endorsement of the intruder's key as the code, from before any recovery.
+    fn past_endorsement(&self) -> Vec<u8> {
+        let root = Lineage::read(&self.past[0].0.lineage).root;
+        let signed = [b"warren-lineage:", &self.room[..], &[0; 4], &root, &key_of(INTRUDER)].concat();
+        let mut endorsement = Fields::default();
+        endorsement.set(2, &key_of(INTRUDER));
+        endorsement.set(3, &signer(self.any_secret()).expect("a key").sign(&signed).expect("Ed25519"));
+        endorsement.encode()
     }
 
     /// Returns the latest notice as an owner would issue it that writes no placeholders. It has no other boxes either.

@@ -14,8 +14,8 @@ const TRUSTEE: usize = 3;
 const GUESTS: [Role; 5] = [Role::Owner, Role::Owner, Role::Member, Role::Member, Role::Keeper];
 
 /// Only the removed device hears of its removal, and then the owner is restored from a backup (340). A new owner
-/// first meets a member that is in a dispute (400).
-const RARE_SEEDS: [u64; 2] = [340, 400];
+/// first meets a member that is in a dispute (400). A guest is listed, and a recovery comes before it has the notice (326).
+const RARE_SEEDS: [u64; 3] = [340, 400, 326];
 
 /// What a node has stored, as the story sees it from outside.
 #[derive(Clone, Default)]

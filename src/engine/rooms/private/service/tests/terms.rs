@@ -56,6 +56,24 @@ fn only_a_notice_that_lists_placeholders_refuses_a_guest_that_waits_for_an_owner
 }
 
 #[test]
+fn an_invitation_by_a_later_owners_key_is_judged_by_the_roster_of_a_recovery() {
+    let mut family = Family::new(&[Role::Owner]);
+    family.remove(LAPTOP, PI);
+    family.settle();
+    let time = family.time(LAPTOP);
+    let for_keeper =
+        family.nodes[LAPTOP].invite_with_terms(&room(), Role::Keeper, None, Terms::default(), time);
+    let for_member = invite(&mut family, Terms::default());
+    family.recover(LAPTOP, &[], &[]);
+    family.restore(LAPTOP, &family.backup(LAPTOP));
+
+    let keeper = come(&mut family, &for_keeper.expect("an owner"), LAPTOP);
+    let guest = come(&mut family, &for_member, LAPTOP);
+    family.assert_together(&[LAPTOP, keeper]);
+    assert!(family.nodes[guest].why_refused(&room()).expect("a closed room").contains("was revoked"));
+}
+
+#[test]
 fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
     let mut family = Family::new(&[Role::Owner]);
     let secret = invite(&mut family, Terms { lifetime: "1y".parse().ok(), ..Terms::default() });
