@@ -91,6 +91,19 @@ fn the_room_for_an_unread_stream_ends_with_that_stream() {
 }
 
 #[test]
+fn a_stream_that_is_read_slowly_frees_the_window_for_others_at_once() {
+    let mut flood = Flood::new(1, false);
+    flood.run(12, false);
+    let Flood { mut pair, client, server, streams } = flood;
+    let ping = pair.client.open(client);
+    assert!(pair.client.write(client, ping, b"ping").is_pending());
+
+    assert!(matches!(pair.server.read(server, streams[0].0, &mut [0; 1024]), Poll::Ready(Ok(1024))));
+    pair.pass(2 * DELAY);
+    assert!(matches!(pair.client.write(client, ping, b"ping"), Poll::Ready(Ok(4))));
+}
+
+#[test]
 fn the_window_grows_only_for_a_peer_with_a_right() {
     let usual = limits::QUIC_WINDOW_ACCEPTED as usize;
     for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=BULK_WINDOW)] {

@@ -46,6 +46,10 @@ const QUIC_BACKLOG_STREAMS: usize = 2;
 /// Minimum step by which a connection's window grows for unread streams, in bytes. Each step costs a frame.
 const QUIC_BACKLOG_STEP: usize = 64 * 1024;
 
+/// A read of at most this many bytes from a full window shows that a stream is slowed on purpose. A relay reads a
+/// throttled circuit in such steps.
+const TRICKLE_BYTES: usize = 1024;
+
 /// quinn-proto's default priority of a stream.
 const ORDINARY_PRIORITY: i32 = 0;
 
@@ -190,6 +194,9 @@ impl ConnectionState {
             self.windows.was_memory_short = true;
             self.apply_receive_window();
         }
+        if (1..=TRICKLE_BYTES).contains(&count) && self.unread.sum() > self.receive_window() / 2 {
+            self.announce_credit();
+        }
         if count > 0 && self.windows.bulk_streams.contains(&stream) {
             self.windows.demand.on_read(count, self.quic.rtt(), self.last_received_at);
             let allowed_window = self.share.as_ref().map_or(0, Share::max_bulk_window);
@@ -204,6 +211,16 @@ impl ConnectionState {
                 self.set_bulk_extra(wanted_extra.max(bulk_extra.saturating_sub(count)));
             }
         }
+    }
+
+    /// Tells the peer at once how much it may send.
+    ///
+    /// By itself, quinn-proto waits until an eighth of the window has been read. Behind a throttled circuit that
+    /// takes eight seconds, in which no other stream can carry a byte. It does announce a window that has grown.
+    fn announce_credit(&mut self) {
+        self.quic.set_receive_window(VarInt::from_u32(self.receive_window() as u32 - 1));
+        self.apply_receive_window();
+        self.has_new_output = true;
     }
 
     /// Sets the enlargement for bulk streams, and passes the resulting receive window to quinn-proto.
