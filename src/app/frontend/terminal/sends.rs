@@ -1,7 +1,8 @@
 //! Gives the node the messages of a chat, and reports those that it refuses.
 //!
 //! Messages are pipelined: the next line is read without waiting for the node's answer. A piped line also waits for
-//! a member, as one of `warren pub` does. No later line may overtake it, so the first of a burst is sent alone.
+//! a member, as one of `warren pub` does. No later line may overtake it, so the first of a burst is sent alone,
+//! and the others are chained: once one is refused, so are all that follow, and they are sent again in order.
 
 use std::time::Instant;
 
@@ -14,7 +15,7 @@ use crate::{
         model::{Content, Room},
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
-    engine::api::{Answer, Command, Handle, Refusal, limits::SENDS},
+    engine::api::{Answer, Command, Handle, Refusal, SendMode, limits::SENDS},
 };
 
 /// The messages that the node has not answered yet.
@@ -51,9 +52,10 @@ impl Sends {
     ) {
         let Command::Send { room, content } = command else { return };
         let line = Line { number: input.line_number(), room, content };
+        let mode = SendMode { is_chained: input.pipe().is_some(), ..SendMode::default() };
         let result = match input.pipe() {
             Some(pipe) if !self.is_flowing => self.send_alone(&line, pipe, node).await,
-            _ => match node.enqueue(input.with_send_mode(line.command())).await {
+            _ => match node.enqueue(input.with_send_mode(mode.apply(line.command()))).await {
                 Ok(answer) => return self.pending.push((line, answer)),
                 Err(_) => Err(Refusal::Stopping),
             },
@@ -119,13 +121,9 @@ impl Sends {
         for (line, answer) in self.pending.drain(..) {
             answered.push((line, answer.recv().await.unwrap_or(Err(Refusal::Ended))));
         }
-        // If the last member has gone within a burst, the lines that none has overtaken wait for the next member.
-        let overtaken_count = answered.iter().rposition(|(_, result)| result.is_ok()).unwrap_or(0);
-        for (index, (line, result)) in answered.into_iter().enumerate() {
+        for (line, result) in answered {
             let result = match input.pipe() {
-                Some(pipe) if index >= overtaken_count && lacks_member(&result) => {
-                    self.send_alone(&line, pipe, node).await
-                }
+                Some(pipe) if lacks_member(&result) => self.send_alone(&line, pipe, node).await,
                 _ => result.map(drop),
             };
             if let Err(refusal) = result {

@@ -9,8 +9,8 @@ pub(crate) struct SendMode {
     /// Whether the node accepts the messages even if no receiver is online. Members then fetch them later
     /// from its history. For the outbox, see `uses_outbox`.
     pub(crate) is_queued: bool,
-    /// For [`Command::SendMessages`]: whether to send nothing unless the client's previous `SendMessages` has
-    /// sent all its messages. This lets a client pipeline commands and still keep their order.
+    /// Whether to send nothing if the client's previous command has left messages unsent. This lets a client
+    /// pipeline commands, send the refused ones again, and still keep their order.
     pub(crate) is_chained: bool,
     /// For [`Command::SendMessages`]: whether the client wants only the number of sent messages, and not
     /// their IDs.

@@ -123,6 +123,8 @@ pub(super) struct OpenBatch {
     pub(super) skips_sync: bool,
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
+    /// Whether the client has sent the messages without waiting for the answer to its previous command.
+    pub(super) is_chained: bool,
     /// Whether the batch holds the message that the outbox is sending.
     pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.

@@ -153,6 +153,10 @@ impl Sending {
             return;
         }
         if is_dropped {
+            // A message with an answer of its own needs a refusal. This one makes its client try again.
+            for (_, own_answer) in messages {
+                reply_if_asked(own_answer, Err(Refusal::NoPeers(room.clone())));
+            }
             let none = Answer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
             return reply_if_asked(answer, Ok(none));
         }
@@ -175,6 +179,7 @@ impl Sending {
             is_impatient: mode.is_impatient,
             skips_sync: mode.skips_sync,
             is_brief: mode.is_brief,
+            is_chained: mode.is_chained,
             is_from_outbox: false,
             began: shared.clocks.now(),
             ids: Vec::with_capacity(checked.len()),
@@ -244,7 +249,7 @@ impl Sending {
             }
             batch.refusal = Some(Box::new(refusal));
         }
-        if batch.messages.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
+        if batch.messages.is_empty() && batch.refusal.is_none() && !batch.is_from_outbox {
             self.extend_chain(batch.client);
         }
         // A slow batch is cut short. The client learns from the IDs in the answer how many messages were
@@ -558,9 +563,9 @@ fn answer_sent_messages(batch: &mut OpenBatch, count: usize, envelope: MessageId
 
 /// Refuses the envelope with the first `count` messages of a batch. If the messages share an answer, the
 /// refusal is returned, and ends the batch. Otherwise the later messages are still tried, since they may need
-/// no peer or less space.
+/// no peer or less space. Chained ones must not overtake messages that are going to wait for a peer.
 fn refuse_envelope(batch: &mut OpenBatch, count: usize, refusal: Refusal) -> Result<(), Refusal> {
-    if batch.answer.is_some() {
+    if batch.answer.is_some() || (batch.is_chained && matches!(refusal, Refusal::NoPeers(_))) {
         return Err(refusal);
     }
     for (_, answer) in batch.messages.drain(..count) {

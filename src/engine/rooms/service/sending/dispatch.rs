@@ -291,6 +291,7 @@ impl Sending {
             is_impatient: false,
             skips_sync: false,
             is_brief: false,
+            is_chained: false,
             is_from_outbox: true,
             messages: [(message.content.clone(), None)].into(),
             draft,

@@ -167,6 +167,25 @@ fn sending_stops_a_chain_at_a_refused_message_and_leaves_no_number_out() {
     });
 }
 
+#[test]
+fn a_chained_message_does_not_overtake_one_that_found_no_member() {
+    with_rooms(|rooms, cx| {
+        let mut send_one = |is_chained: bool, is_queued: bool| {
+            let (requester, answer) = async_channel::bounded(1);
+            let messages = vec![(Content::Text("a line".into()), Some(requester))];
+            let mode = SendMode { is_chained, is_queued, is_impatient: true, ..SendMode::default() };
+            rooms.sending.send_messages(None, messages, mode, (CLIENT, None), &mut rooms.shared, cx);
+            answer.try_recv().expect("an answer")
+        };
+        // A queued message needs no member, so it stands for one that has found a member.
+        assert!(send_one(false, true).is_ok() && send_one(true, true).is_ok());
+        assert!(matches!(send_one(true, false), Err(Refusal::NoPeers(_))));
+        assert!(matches!(send_one(true, true), Err(Refusal::NoPeers(_))));
+        assert!(send_one(false, true).is_ok() && send_one(true, true).is_ok());
+        assert_eq!(take_appended(&mut rooms.shared), [(0, 0), (1, 1), (2, 2), (3, 3)]);
+    });
+}
+
 /// Encodes the RPC of gossipsub that publishes an envelope in [`room`], behind its length.
 fn publishing_rpc(envelope: Vec<u8>) -> Vec<u8> {
     let mut message = Vec::new();
