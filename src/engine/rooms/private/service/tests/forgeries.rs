@@ -129,6 +129,9 @@ impl<'a> Trial<'a> {
         let (latest, was_owner) = (&past[past.len() - 1], forger.peer == family.peer(LAPTOP));
         if victim < NEW_OWNER {
             self.hear(&past[0].0);
+            // A listed node forgets its invitation unless its configuration repeats it. The member page always keeps it.
+            let secret = family.secrets[victim].as_ref().expect("an invitation");
+            self.node.redeem(&room(), secret, family.time(PI)).expect("an open invitation");
         }
         if forgery.part == Part::Admission {
             self.hear(&latest.0);
