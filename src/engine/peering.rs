@@ -512,7 +512,13 @@ impl Connections {
         }
         self.dialing.remove(&id);
         self.hearsay.on_connected(&addr, now);
+        let was_worth_saving = self.book.is_worth_saving(&peer);
         self.book.connected(peer, (!is_inbound).then_some(&addr), now);
+        // The address of an invitation may be the only way back into its room after a power cut.
+        let is_named_by_user = is_wanted || self.bootstraps.has(&peer);
+        if is_named_by_user && !was_worth_saving && self.book.is_worth_saving(&peer) {
+            self.store.write(&self.book);
+        }
         self.schedule_dials(now);
         self.enforce_connection_limit((peer, id), rooms, network);
         if self.table.len().saturating_sub(network.served()) > CONNECTIONS_HIGH {

@@ -55,6 +55,21 @@ fn a_restarted_node_reconnects_without_bootstrap_peers() {
 }
 
 #[test]
+fn a_peer_that_the_user_has_named_is_saved_before_a_crash_can_lose_it() {
+    let dir = Arc::new(Dir::new());
+    let [ada, eve] = ["ada", "eve"].map(|name| seeker(name, &["--dht", "off"]));
+    let mut bob = in_dir(dir.clone(), "bob", &["--dht", "off", "--bootstrap", &ada.addr]);
+    let until_saved = |node: &Node| {
+        let book = || fs::read_to_string(dir.path("state/warren/peers")).ok();
+        until("the peer is saved", || book().filter(|book| book.contains(&node.peer)));
+    };
+    until_saved(&ada);
+    // A regular write would come only after a minute, and the next one after half an hour.
+    bob.done("connect", &[("addr", &eve.addr)]);
+    until_saved(&eve);
+}
+
+#[test]
 fn a_given_address_is_dialled_before_the_saved_ones_have_failed() {
     let ada = seeker("ada", &["--dht", "off"]);
     // Whatever is there today takes connections and says nothing.

@@ -364,6 +364,11 @@ impl Book {
         }
     }
 
+    /// Whether a peer has an address that [`Self::saved`] would consider.
+    pub fn is_worth_saving(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(KnownPeer::is_worth_saving)
+    }
+
     /// The peers to save, the most valuable first: at most [`limits::SAVED_PEERS`] that this node reached in this run
     /// or an earlier one, or that were in one of its rooms and reported addresses themselves.
     pub fn saved(&self) -> Vec<SavedPeer> {

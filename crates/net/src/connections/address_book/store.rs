@@ -74,6 +74,11 @@ impl Store {
 
     fn save(&mut self, book: &Book) {
         self.schedule.saved(Instant::now());
+        self.write(book);
+    }
+
+    /// Writes the book at once. That does not put off the next regular write.
+    pub fn write(&mut self, book: &Book) {
         if self.file.is_on_disk() {
             self.file.write(file::to_text(&book.saved()).into_bytes());
         }
