@@ -124,17 +124,20 @@ impl Sending {
         let room = match admit_messages(room, mode, shared) {
             Ok(room) => room,
             Err(refusal) => {
-                for (_, own_answer) in messages {
-                    reply_if_asked(own_answer, Err(refusal.clone()));
-                }
+                refuse_each(messages, &refusal);
                 return reply_if_asked(answer, Err(refusal));
             }
         };
         // A chained command is dropped if its messages would overtake unsent messages of the command before
         // it.
-        let is_dropped = mode.is_chained && !has_previous_finished;
+        if mode.is_chained && !has_previous_finished {
+            // A message with an answer of its own needs a refusal. This one makes its client try again.
+            refuse_each(messages, &Refusal::NoPeers(room.clone()));
+            let none = Answer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
+            return reply_if_asked(answer, Ok(none));
+        }
         let mut refusal = None;
-        if features::PRIVATE.is_built && !is_dropped {
+        if features::PRIVATE.is_built {
             refusal = self.refuse_codes(&room, &mut messages, answer.is_some(), shared);
         }
         // The outbox keeps text that a person has typed until another member has it.
@@ -151,14 +154,6 @@ impl Sending {
                 }
             }
             return;
-        }
-        if is_dropped {
-            // A message with an answer of its own needs a refusal. This one makes its client try again.
-            for (_, own_answer) in messages {
-                reply_if_asked(own_answer, Err(Refusal::NoPeers(room.clone())));
-            }
-            let none = Answer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
-            return reply_if_asked(answer, Ok(none));
         }
         let mut checked = VecDeque::with_capacity(messages.len());
         let Some((publisher, target)) = self.target(&room, shared) else { return };
@@ -244,9 +239,7 @@ impl Sending {
         }
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
-            for (_, answer) in batch.messages.drain(..) {
-                reply_if_asked(answer, Err(refusal.clone()));
-            }
+            refuse_each(batch.messages.drain(..), &refusal);
             batch.refusal = Some(Box::new(refusal));
         }
         if batch.messages.is_empty() && batch.refusal.is_none() && !batch.is_from_outbox {
@@ -568,10 +561,15 @@ fn refuse_envelope(batch: &mut OpenBatch, count: usize, refusal: Refusal) -> Res
     if batch.answer.is_some() || (batch.is_chained && matches!(refusal, Refusal::NoPeers(_))) {
         return Err(refusal);
     }
-    for (_, answer) in batch.messages.drain(..count) {
+    refuse_each(batch.messages.drain(..count), &refusal);
+    Ok(())
+}
+
+/// Gives a refusal to each message that has an answer of its own.
+fn refuse_each(messages: impl IntoIterator<Item = Submission>, refusal: &Refusal) {
+    for (_, answer) in messages {
         reply_if_asked(answer, Err(refusal.clone()));
     }
-    Ok(())
 }
 
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
