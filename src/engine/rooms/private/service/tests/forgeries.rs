@@ -36,6 +36,8 @@ struct Scene {
 struct Trial<'a> {
     scene: &'a Scene,
     node: PrivateRooms,
+    /// A listed node forgets its invitation unless its configuration repeats it. The member page always keeps it.
+    keeps_invitation: bool,
     /// For the member page: each message and its outcome, in JSON.
     steps: Vec<String>,
 }
@@ -62,6 +64,12 @@ fn no_forgery_yields_a_reader_or_an_owner() {
                     failures.push(format!("{name}: {why}"));
                 }
                 vectors.extend(scene.family.secrets[victim].iter().map(|secret| trial.vector(&name, secret)));
+                if victim < NEW_OWNER {
+                    let mut trial = Trial { keeps_invitation: false, ..Trial::new(&scene, victim) };
+                    if let Err(why) = trial.play(forger, forgery, victim) {
+                        failures.push(format!("{name}, without its invitation: {why}"));
+                    }
+                }
             }
         }
     }
@@ -121,7 +129,7 @@ impl<'a> Trial<'a> {
             Some(secret) => drop(node.redeem(&room(), secret, family.time(PI)).expect("a new invitation")),
             None => node.open_by_code(&room(), &family.code).expect("a free name"),
         }
-        Trial { scene, node, steps: Vec::new() }
+        Trial { scene, node, keeps_invitation: true, steps: Vec::new() }
     }
 
     fn play(&mut self, forger: &Forger, forgery: Forgery, victim: usize) -> Result<(), &'static str> {
@@ -129,9 +137,10 @@ impl<'a> Trial<'a> {
         let (latest, was_owner) = (&past[past.len() - 1], forger.peer == family.peer(LAPTOP));
         if victim < NEW_OWNER {
             self.hear(&past[0].0);
-            // A listed node forgets its invitation unless its configuration repeats it. The member page always keeps it.
-            let secret = family.secrets[victim].as_ref().expect("an invitation");
-            self.node.redeem(&room(), secret, family.time(PI)).expect("an open invitation");
+            if self.keeps_invitation {
+                let secret = family.secrets[victim].as_ref().expect("an invitation");
+                self.node.redeem(&room(), secret, family.time(PI)).expect("an open invitation");
+            }
         }
         if forgery.part == Part::Admission {
             self.hear(&latest.0);
