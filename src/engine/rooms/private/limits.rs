@@ -49,8 +49,8 @@ pub(crate) const RECOVERIES: usize = 32;
 /// Maximum number of links of all kinds in a lineage.
 pub(crate) const LINKS: usize = SUCCESSIONS + 2 * RECOVERIES;
 
-/// Maximum number of past endorsements in a lineage, at 110 bytes each. An invitation survives a recovery if
-/// its owners' key is among that many of the latest.
+/// Maximum number of past endorsements in a lineage, at 110 bytes each. A newcomer can check a recovery if
+/// the key in its invitation is among that many of the latest.
 pub(crate) const PAST_ENDORSEMENTS: usize = 16;
 
 /// Maximum bytes of a lineage. A link has at most 180. A succession has only 140, which leaves room for the
