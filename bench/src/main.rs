@@ -1,7 +1,7 @@
 //! Measures warren beside its peers. `bench/README.md` says what each command measures.
 
 mod measure;
-mod sim;
+mod model;
 mod study;
 
 warren_lab::subcommands! {
@@ -13,9 +13,9 @@ warren_lab::subcommands! {
     Lines => measure::lines,
     Link => measure::link,
     Memory => measure::memory,
+    Model => model,
     Mqtt => measure::mqtt,
     RelayLoad => measure::relay_load,
-    Sim => sim,
     Study => study,
     Transport => measure::transport,
     Tunnels => measure::tunnels,

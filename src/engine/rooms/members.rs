@@ -396,7 +396,7 @@ impl Announcer {
 /// [`PRESENCE_ANSWERS`] do.
 ///
 /// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about
-/// 544 members (`warren-bench sim`) each answer would otherwise look like a new member, which other members
+/// 544 members (`warren-bench model`) each answer would otherwise look like a new member, which other members
 /// answer, without end.
 pub fn answer_chance(members: usize) -> f64 {
     if members >= MEMBERS {

@@ -124,7 +124,7 @@ impl Presence {
         };
         // A new member gets an announcement at once, since no other peer may be there to send one. A known
         // member probably knows this node, and is answered only by chance. Answering each would take 38
-        // announcements a second among 1,000 members (`warren-bench sim`). If the table of members was full,
+        // announcements a second among 1,000 members (`warren-bench model`). If the table of members was full,
         // a peer that seems new may only have been evicted, so it is answered by chance too.
         let should_answer = match neighbour {
             Neighbour::New if !was_full => true,

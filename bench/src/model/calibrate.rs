@@ -19,7 +19,7 @@ use super::world::World;
 const MEANING: &str = "\
 A simulation beside the same with real nodes, cell by cell. p50_ms, p95_ms, p99_ms: latency. path_hops: links that a text
 crosses, measured by its arrival. duplicates_per_delivery: copies beyond the first. ip_bytes_per_delivery: all traffic, both
-ways, presence and the DHT included. connections: of a node with others. What is not simulated is in sim/world.rs: above all
+ways, presence and the DHT included. connections: of a node with others. What is not simulated is in model/world.rs: above all
 nobody waits for a processor, and all connections are QUIC's. In clean cells nothing takes time but that, so their latencies
 are no comparison.";
 
@@ -166,7 +166,7 @@ mod tests {
     /// The committed sample: each of its cells that is simulated, beside what was measured in it.
     #[test]
     fn the_sample_of_a_study_is_compared() {
-        let sample = include_str!("../../study/sample/summary.csv");
+        let sample = include_str!("sample-summary.csv");
         let conditions = super::super::tests::plan(500, 1);
         let cells = read(sample).expect("well-formed");
         let of_warrens: Vec<&Cell> =

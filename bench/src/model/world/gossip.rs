@@ -12,8 +12,8 @@ use warren_gossip::{Action, PublishError, RawMessage, Received, Router};
 use super::links::{Bytes, Link};
 use super::wire;
 use super::{Event, Message, MessageId, NodeId, ROOM, World};
-use crate::sim::micros_up;
-use crate::sim::queue::Micros;
+use crate::model::micros_up;
+use crate::model::queue::Micros;
 
 /// Hops of a copy that was asked for, and of those that come of it.
 const ASKED_FOR: u8 = 0x7f;

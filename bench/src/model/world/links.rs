@@ -3,7 +3,7 @@
 use libp2p::swarm::ConnectionId;
 
 use super::NodeId;
-use crate::sim::queue::Micros;
+use crate::model::queue::Micros;
 
 #[derive(Default)]
 pub(crate) struct Links(Vec<Link>);

@@ -5,8 +5,8 @@ use warren::internal::limits;
 use super::gossip::peer_id;
 use super::links::Links;
 use super::{NodeId, World};
-use crate::sim::micros;
-use crate::sim::queue::Micros;
+use crate::model::micros;
+use crate::model::queue::Micros;
 
 /// It is being dialled.
 const DIALLING: Micros = Micros::MAX;

@@ -1,7 +1,7 @@
 //! How far newcomers have come: whom they have met and heard, and who has heard them.
 
 use super::{Node, NodeId, World};
-use crate::sim::queue::Micros;
+use crate::model::queue::Micros;
 
 /// Who has heard one that came.
 pub(crate) struct Newcomer {

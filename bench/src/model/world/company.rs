@@ -16,8 +16,8 @@ use super::links::Link;
 use super::newcomers::Newcomer;
 use super::wire;
 use super::{Event, NodeId, World};
-use crate::sim::queue::Micros;
-use crate::sim::{micros, micros_up};
+use crate::model::queue::Micros;
+use crate::model::{micros, micros_up};
 
 /// By then the nodes of a room that has been there for long have each other's subscriptions. Unit: simulated time.
 const SETTLED: Micros = 2_000_000;

@@ -1,6 +1,6 @@
-//! `sim`: rooms larger than any lab here, as a simulation of discrete events. The same seed gives the same run.
+//! `model`: a model of rooms larger than any lab here, made of discrete events. The same seed gives the same run.
 //!
-//! `sim/world.rs` says what is as in warren and what is left out.
+//! `model/world.rs` says what is as in warren and what is left out.
 //!
 //! The room has existed for long and is connected at random, or begins empty (`--form`). After `--warmup` the
 //! simulation counts for `--seconds`, and ends 10 s later. Sizes are those of real envelopes over QUIC, with IP and UDP
@@ -36,7 +36,7 @@ const NODES: usize = 50_000;
 
 /// Simulates a large room: latency, bytes, tables, joins.
 #[derive(FromArgs)]
-#[argh(subcommand, name = "sim")]
+#[argh(subcommand, name = "model")]
 pub(crate) struct Args {
     /// members (default 1000)
     #[argh(option, default = "1000")]

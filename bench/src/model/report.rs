@@ -10,7 +10,7 @@ use super::world::World;
 pub(super) fn heading(plan: &Plan) -> String {
     let ms = |micros: u64| micros as f64 / 1000.0;
     format!(
-        "sim: {} members, {} ms +- {} ms each way, {} % lost{}; {} talk {} times a second, {} bytes; {} join each second{}; \
+        "model: {} members, {} ms +- {} ms each way, {} % lost{}; {} talk {} times a second, {} bytes; {} join each second{}; \
          fan-out {}, {} to {} connections; seed {}",
         plan.nodes,
         ms(plan.delay),
