@@ -3,7 +3,7 @@
 //! ```text
 //!   dialler ══ loopback: one connection, one stream, or many idle connections ══ listener
 //! ```
-//! Two processes of one program, driven by lines: `bench/streams/src/peer.rs`. Runs of the programs alternate.
+//! Two processes of one program, driven by lines: `bench/crates/streams/src/peer.rs`. Runs of the programs alternate.
 //!
 //! Throughput counts from the opening of the stream to its last byte, after 20 MB that are not counted. CPU is the time
 //! of both processes. The cost of an idle connection is the growth of anonymous memory after the first five

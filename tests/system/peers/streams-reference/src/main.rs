@@ -1,6 +1,6 @@
 //! Upstream's transports without a node: the same as `warren-streams`, on tokio.
 
-#[path = "../../../../../bench/streams/src/peer.rs"]
+#[path = "../../../../../bench/crates/streams/src/peer.rs"]
 mod peer;
 
 use anyhow::{Context, Result};
