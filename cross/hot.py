@@ -8,8 +8,8 @@ The linker sorts functions for compression, which scatters those that run togeth
 - hot-functions.txt has the code for one packet, which would lie on more than a hundred pages. A MIPS processor maps as
   few as 32 pages at a time, and traps into the kernel for any other. `bench/profile --write` makes this list.
 - used-functions.txt has all that a busy node runs, which would lie on nearly every page. A router that cannot cache
-  them all spends most of its time decompressing them again. `bench/working-set` makes this list. It has checksums,
-  since the names would take a megabyte.
+  them all spends most of its time decompressing them again. `bench/emulated/working-set` makes this list. It has
+  checksums, since the names would take a megabyte.
 
 A name that no longer exists does no harm, and a missing one only costs speed. So that this does not go unnoticed,
 `cross/build` checks each full build. Renew the lists only for a release, or when that check fails.
@@ -61,7 +61,7 @@ def check(binary: Path) -> None:
     if found < LEAST_MATCH * len(names):
         sys.exit(
             f"only {found} of the {len(names)} functions in {LIST.name} are in '{binary}'; "
-            "give that file to `bench/profile --write` and to `bench/working-set`, and build again"
+            "give that file to `bench/profile --write` and to `bench/emulated/working-set`, and build again"
         )
 
 

@@ -1,4 +1,4 @@
-//! The actions of `bench/table` with the Rust library. `bench/table_ways.py` describes them.
+//! The actions of `bench/table` with the Rust library. `bench/benchlib/table/ways.py` describes them.
 //!
 //! The program takes over the state of a stopped node, which is a member of the private room `den`. It has two actions of
 //! its own: `offer` serves the input as a stream, and `download` prints a peer's stream.

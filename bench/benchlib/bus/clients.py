@@ -12,10 +12,11 @@ import socket
 import struct
 from collections.abc import Callable
 
-from bus_servers import CLIENT_PORT, Site
 from pylab.checks import Failed, expect
 from pylab.nodes import Json
 from pylab.spaces import Socket
+
+from benchlib.sites import CLIENT_PORT, Site
 
 WIDTH = 128
 REQUEST, REPLY = b"Q", b"R"

@@ -5,13 +5,14 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-import bus_servers
-from bus_servers import ROOM, Site
 from pylab import servers
 from pylab.checks import expect, until
 from pylab.internet import Internet, packed
 from pylab.machines import Lab
 from pylab.spaces import Socket, Space
+
+from benchlib import sites
+from benchlib.sites import ROOM, Site
 
 ASK = "`warren ask`"
 FORWARD = "`warren forward`"
@@ -77,7 +78,7 @@ def measure(lab: Lab, round_trip: float) -> dict[tuple[str, str], float]:
     internet = Internet(round_trip / 2)
     near = distant_site(lab, internet, "near")
     far = distant_site(lab, internet, "far")
-    bus_servers.warrens(near, far)
+    sites.warrens(near, far)
     far.spawn("serve", far.warren, "serve", "echo", "--from", f"room {ROOM}", "--", "cat")
     until("the command is served", lambda: "serving echo" in far.lines("serve"))
     start_tunnels(near, far)

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from table_trial import Cost
+from benchlib.table.trial import Cost
 
 ROUND_TRIP_SECONDS = 0.03
 # The aims: at most twice the peer's cost, and for ten times the input at most twelve times the time and the memory.

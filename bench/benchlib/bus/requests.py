@@ -12,13 +12,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-import bus_clients
-import bus_servers
 import warren
-from bus_clients import LOST_SECONDS, REPLY, REQUEST, Client, payload
-from bus_servers import ROOM, Site, cpu_microseconds
 from pylab.checks import Failed, expect, until
 from pylab.spaces import Process
+
+from benchlib import sites
+from benchlib.bus import clients
+from benchlib.bus.clients import LOST_SECONDS, REPLY, REQUEST, Client, payload
+from benchlib.sites import ROOM, Site, cpu_microseconds
 
 FLIGHT = 32
 WARM_UP_SECONDS = 0.1
@@ -155,13 +156,13 @@ def by_subjects(servers: list[Process], far: Site, asks: Client, replies: Client
 
 
 def nats(near: Site, far: Site) -> Way:
-    servers = bus_servers.nats(near, far)
-    return by_subjects(servers, far, bus_clients.nats(near, b"q", b"r"), bus_clients.nats(far, b"r", b"q"))
+    servers = sites.nats(near, far)
+    return by_subjects(servers, far, clients.nats(near, b"q", b"r"), clients.nats(far, b"r", b"q"))
 
 
 def zenoh(near: Site, far: Site) -> Way:
-    routers = bus_servers.zenoh(near, far)
-    return by_subjects(routers, far, bus_clients.zenoh(near, b"q", b"r"), bus_clients.zenoh(far, b"r", b"q"))
+    routers = sites.zenoh(near, far)
+    return by_subjects(routers, far, clients.zenoh(near, b"q", b"r"), clients.zenoh(far, b"r", b"q"))
 
 
 def connect(site: Site) -> warren.Client:
@@ -202,6 +203,6 @@ def load_of_threads(client: warren.Client, peer: str, flight: int, seconds: floa
 
 
 def warren_client(near: Site, far: Site) -> Way:
-    nodes = bus_servers.warrens(near, far)
+    nodes = sites.warrens(near, far)
     serve_echo(far)
     return Way(nodes, partial(load_of_threads, near.enter_context(connect(near)), far.name))

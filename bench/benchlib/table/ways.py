@@ -21,11 +21,12 @@ import shlex
 import sys
 from pathlib import Path
 
-import bus_servers
-from bus_servers import LINK_PORT, ROOM, Site
 from pylab import checks, mqtt, script, servers
 from pylab.checks import until
-from table_trial import Client, Trial
+
+from benchlib import sites
+from benchlib.sites import LINK_PORT, ROOM, Site
+from benchlib.table.trial import Client, Trial
 
 CLI = "command line"
 JSON = "JSON"
@@ -70,7 +71,7 @@ def start_node(trial: Trial, site: Site, way: str, *options: str) -> None:
     """Starts a node that stores its history on disk and syncs it, as a service does."""
     frontends = {PAGE: ["--web", f"127.0.0.1:{WEB_PORT}"], MQTT: mqtt.broker(ROOM)}
     common = ["--remember", "--no-public-rooms"]
-    trial.nodes[site.name] = bus_servers.warren(site, *common, *frontends.get(way, []), *options)
+    trial.nodes[site.name] = sites.warren(site, *common, *frontends.get(way, []), *options)
 
 
 def start_mosquitto(site: Site, *lines: str) -> None:
@@ -90,18 +91,18 @@ def start_both(trial: Trial, way: str, *far_options: str) -> None:
     """Starts a server at each site, and joins them with encryption."""
     near, far = trial.near, trial.far
     if way == MOSQUITTO:
-        cert, key = bus_servers.certificate(far)
+        cert, key = sites.certificate(far)
         start_mosquitto(far, f"listener {LINK_PORT}", f"certfile {cert}", f"keyfile {key}")
         address = f"address {far.space.address}:{LINK_PORT}"
         start_mosquitto(near, "connection far", address, f"bridge_cafile {cert}", "topic # out 1")
         # A retained message from before this moment would arrive twice.
         far.run("mosquitto_sub", "-h", "127.0.0.1", "-t", "$SYS/broker/connection/+/state", "-C", "1")
     elif way == NATS:
-        bus_servers.nats(near, far)
+        sites.nats(near, far)
     else:
         start_node(trial, near, way)
         start_node(trial, far, way, *far_options)
-        bus_servers.meet(near, far)
+        sites.meet(near, far)
 
 
 def start_leaf(trial: Trial, way: str) -> None:
@@ -128,8 +129,8 @@ def start_ssh(trial: Trial, *options: str) -> None:
 
 
 def python_client(name: str, *arguments: str) -> list[str]:
-    module = Path(__file__).with_name(f"table_{name}_client.py")
-    paths = f"{script.ROOT}/tests/system:{script.ROOT}/clients/python/src"
+    module = Path(__file__).with_name(f"{name}_client.py")
+    paths = f"{script.ROOT}/bench:{script.ROOT}/tests/system:{script.ROOT}/clients/python/src"
     return ["env", f"PYTHONPATH={paths}", sys.executable, str(module), *arguments]
 
 

@@ -9,11 +9,12 @@ import selectors
 import time
 from typing import NamedTuple
 
-import bus_servers
-from bus_clients import LOST_SECONDS, REQUEST, Control, payload
-from bus_servers import ROOM, Site, cpu_microseconds
 from pylab.checks import Failed, expect, until
 from pylab.nodes import Json
+
+from benchlib import sites
+from benchlib.bus.clients import LOST_SECONDS, REQUEST, Control, payload
+from benchlib.sites import ROOM, Site, cpu_microseconds
 
 SUBJECT = "job/{}/state"
 # Seconds from one message to the next, which epoll lengthens by up to 1 ms. After a pause, the node has to wake.
@@ -130,7 +131,7 @@ def expect_none(strays: list[Delivery]) -> None:
 
 def measure(near: Site, far: Site, variant: Variant, count: int, seconds: float) -> dict[str, float]:
     """For each pace, the microseconds of CPU time that the far node takes for a message."""
-    _, receiver = bus_servers.warrens(near, far)
+    _, receiver = sites.warrens(near, far)
     clients = Clients(near, far, variant, count)
     for _ in range(max(count, WARM_UP_MESSAGES)):
         clients.deliver()

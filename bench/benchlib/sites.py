@@ -1,4 +1,4 @@
-"""The servers that `bus` measures: one at each site, joined with encryption."""
+"""The servers that `bus` and `table` measure: one at each site, joined with encryption."""
 
 import importlib.metadata
 import importlib.util
@@ -20,7 +20,7 @@ ROOM = "den"
 LINK_PORT = 7000
 CLIENT_PORT = 7001
 
-# The version with which the client in `bus_clients` was tried.
+# The version with which the client in `bus.clients` was tried.
 ZENOH_PACKAGE = "eclipse-zenoh==1.10.2"
 # Debian has no zenohd. Python's package has the same router, which runs on threads of its own while Python waits.
 ZENOH_ROUTER = "import signal, sys, zenoh; router = zenoh.open(zenoh.Config.from_json5(sys.argv[1])); signal.pause()"

@@ -1,14 +1,15 @@
-"""The actions of `table` for which MQTT and NATS have no stock program, on plain sockets. See `table_ways`."""
+"""The actions of `table` for which MQTT and NATS have no stock program, on plain sockets. See `ways`."""
 
 import itertools
 import socket
 import sys
 import time
 
-from bus_servers import CLIENT_PORT
 from pylab import mqtt
 from pylab.checks import expect
-from table_client import ACTION, TARGET, announce, await_start, leave, lines, show
+
+from benchlib.sites import CLIENT_PORT
+from benchlib.table.client import ACTION, TARGET, announce, await_start, leave, lines, show
 
 # Messages that may lack their acknowledgement, as in the JSON client.
 WINDOW = 128

@@ -1,11 +1,12 @@
-"""The actions of `table` with the Python client. `table_ways` describes them."""
+"""The actions of `table` with the Python client. `ways` describes them."""
 
 import os
 import sys
 import time
 
 import warren
-from table_client import ACTION, COUNT, INPUT, TARGET, announce, await_start, leave, lines, show
+
+from benchlib.table.client import ACTION, COUNT, INPUT, TARGET, announce, await_start, leave, lines, show
 
 HOUR_SECONDS = 3600
 

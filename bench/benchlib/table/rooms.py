@@ -5,13 +5,14 @@ import sqlite3
 import time
 from collections.abc import Iterable, Sequence
 
-import table_ways as ways
-from bus_servers import LINK_PORT, ROOM, Site, certificate
 from pylab import mqtt
 from pylab.checks import expect
 from pylab.nodes import Control, Json, ignore
-from table_trial import Client, Trial
-from table_ways import MOSQUITTO
+
+from benchlib.sites import LINK_PORT, ROOM, Site, certificate
+from benchlib.table import ways
+from benchlib.table.trial import Client, Trial
+from benchlib.table.ways import MOSQUITTO
 
 SQLITE = "sqlite3"
 GREP = "grep"

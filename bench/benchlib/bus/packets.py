@@ -9,14 +9,14 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-import bus_clients
-import bus_requests
-import bus_servers
-from bus_clients import LOST_SECONDS, REPLY, REQUEST, Client, payload
-from bus_servers import ROOM, Site
 from pylab.checks import expect, until
 from pylab.machines import Lab
 from pylab.spaces import Lan
+
+from benchlib import sites
+from benchlib.bus import clients, requests
+from benchlib.bus.clients import LOST_SECONDS, REPLY, REQUEST, Client, payload
+from benchlib.sites import ROOM, Site
 
 WORKERS = 3
 # Seconds between two requests, and the number of requests. After a pause, acknowledgements travel alone.
@@ -29,10 +29,10 @@ Ask = Callable[[], object]
 
 
 def warren(caller: Site, workers: list[Site]) -> Ask:
-    bus_servers.warrens(caller, *workers)
+    sites.warrens(caller, *workers)
     for worker in workers:
-        bus_requests.serve_echo(worker)
-    client = caller.enter_context(bus_requests.connect(caller))
+        requests.serve_echo(worker)
+    client = caller.enter_context(requests.connect(caller))
     request = payload(REQUEST, 0)
 
     def ask() -> str:
@@ -51,11 +51,11 @@ def reply_with_number(client: Client, number: int) -> None:
 
 
 def nats(caller: Site, workers: list[Site]) -> Ask:
-    bus_servers.nats(*workers, caller)
+    sites.nats(*workers, caller)
     for number, worker in enumerate(workers):
-        bus_requests.fork(worker, partial(reply_with_number, bus_clients.nats(worker, b"r", b"q workers"), number))
-    client = bus_clients.nats(caller, b"q", b"r")
-    until("a first request is answered", partial(is_answered, bus_requests.Asker(client)))
+        requests.fork(worker, partial(reply_with_number, clients.nats(worker, b"r", b"q workers"), number))
+    client = clients.nats(caller, b"q", b"r")
+    until("a first request is answered", partial(is_answered, requests.Asker(client)))
 
     def ask() -> int:
         client.send(REQUEST, 0)
@@ -67,7 +67,7 @@ def nats(caller: Site, workers: list[Site]) -> Ask:
     return ask
 
 
-def is_answered(asker: bus_requests.Asker) -> bool:
+def is_answered(asker: requests.Asker) -> bool:
     """Sends a probe, and reads until no further reply comes."""
     asker.client.send(REQUEST, 0)
     replies = []

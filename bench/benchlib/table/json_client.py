@@ -1,6 +1,6 @@
 """The actions of `table` in JSON. The first argument is the control socket's path, or the page's PORT:TOKEN.
 
-`table_ways` describes the actions. A file goes by its path on the control socket, and as an upload through the page.
+`ways` describes the actions. A file goes by its path on the control socket, and as an upload through the page.
 """
 
 import base64
@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from table_client import ACTION, COUNT, INPUT, TARGET, await_start, leave, lines, show
+from benchlib.table.client import ACTION, COUNT, INPUT, TARGET, await_start, leave, lines, show
 
 Json = dict[str, Any]
 

@@ -12,10 +12,11 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
 
-from bus_servers import Site
 from pylab import checks
 from pylab.checks import expect, until
 from pylab.spaces import Process
+
+from benchlib.sites import Site
 
 # In hexadecimal words, so many random bytes make a line of 128 characters.
 LINE_RANDOM_BYTES = 57

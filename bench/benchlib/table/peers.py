@@ -3,14 +3,15 @@
 import json
 from pathlib import Path
 
-import table_ways as ways
-from bus_servers import ROOM, Site
 from pylab import servers
 from pylab.checks import until
 from pylab.spaces import Socket
-from table_rooms import expect_same
-from table_trial import Trial
-from table_ways import CLI, NATS, RUST
+
+from benchlib.sites import ROOM, Site
+from benchlib.table import ways
+from benchlib.table.rooms import expect_same
+from benchlib.table.trial import Trial
+from benchlib.table.ways import CLI, NATS, RUST
 
 SSH = "ssh"
 SCP = "scp"

@@ -1,0 +1,1 @@
+"""The scenes of `bench/bus`, and their clients."""

@@ -1,0 +1,1 @@
+"""The features, ways and clients of `bench/table`."""
