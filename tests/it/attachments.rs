@@ -27,6 +27,13 @@ fn an_attachment_outlasts_its_sender_and_is_saved_under_a_safe_new_name() {
     ada.say("after");
     ask(&mut ada, "confirm", r#""lines":4"#);
     bob.hear("after");
+    // A node that stays in the room also confirms large payloads that a slow neighbour has yet to fetch.
+    for _ in 0..2 {
+        let large = bob.event("large");
+        // With `stored`, the question does not make bob fetch the payload.
+        let fields = format!(r#""room":"lobby","reference":"{}","stored":true"#, large.text("reference"));
+        until("bob's copy", || (ask(&mut bob, "read", &fields).text("event") == "ok").then_some(()));
+    }
     drop(ada);
 
     let history = ask(&mut bob, "history", r#""attachments":true,"limit":3"#);
