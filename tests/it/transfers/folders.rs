@@ -284,7 +284,11 @@ fn a_file_passes_a_relay_with_small_circuits_which_it_leaves_for_an_ample_one() 
     });
     assert!(fs::read(reaches(&mut bob, 1, "done").text("path")).expect("arrived") == bytes);
     ada.done("connect", &[("addr", &ample_tcp)]);
-    ada.event_of("peer_connected", &ample.peer);
+    // A connected peer counts as a relay only when it has identified itself, which also shows its agent.
+    until("the ample relay's agent", || {
+        let peers = ada.done("peers", &[]).list("peers");
+        peers.into_iter().find(|peer| peer.text("peerId") == ample.peer && peer.has("agent"))
+    });
     ada.done("send_file", &[("peerId", &bob.peer), ("path", &path)]);
     reaches(&mut ada, 2, "done");
     let peers = ada.done("peers", &[]).list("peers");
