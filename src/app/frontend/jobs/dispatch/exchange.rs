@@ -26,7 +26,7 @@ use std::time::Duration;
 use crate::{base::model::profile, engine::settings::jobs::TimeLimits};
 
 /// How long a worker is held for a caller. The caller's node answers at once, so this allows for a round trip
-/// and some lost packets.
+/// and some lost packets. A board also accepts a later claim, which may then have to wait for a worker.
 pub(in crate::app::frontend) const OFFER_TIME: Duration = Duration::from_secs(5);
 
 pub(in crate::app::frontend) const OFFER: u8 = b'?';

@@ -14,6 +14,7 @@ use libp2p::PeerId;
 
 use super::exchange::{Greeting, OFFER, OFFER_TIME, REQUEST_BYTES, Request};
 use crate::{
+    app::frontend::jobs::wire::SILENCE,
     base::delay::Delay,
     engine::{
         api::{
@@ -36,12 +37,40 @@ struct Waiting {
     peer: PeerId,
     service: Service,
     socket: PolledSocket,
-    /// When the offer expires, if this call has one.
-    offer_ends_at: Option<Instant>,
+    stage: Stage,
     /// The hold that the caller's job belongs to.
     hold: Option<Hold>,
     /// The beginning of the caller's next request.
     received: String,
+}
+
+/// The progress of a call in the queue. Each time is that of the call's offer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Queued,
+    /// A worker is held for the caller.
+    Offered(Instant),
+    /// The offer has expired, but a slow caller may have answered it. Such a caller sends its job with the claim. If
+    /// the call were closed, it could not know that the job has not run, and would fail.
+    Expired(Instant),
+    /// The caller has claimed an expired offer, and gets the next worker that is not held.
+    ClaimedLate(Instant),
+}
+
+impl Stage {
+    fn holds_worker(self) -> bool {
+        matches!(self, Stage::Offered(_))
+    }
+
+    /// Returns when the stage ends by itself.
+    fn ends_at(self) -> Option<Instant> {
+        match self {
+            Stage::Queued => None,
+            Stage::Offered(offered_at) => Some(offered_at + OFFER_TIME),
+            // A caller waits this long for the runner, and its job must not start after it has given up.
+            Stage::Expired(offered_at) | Stage::ClaimedLate(offered_at) => Some(offered_at + SILENCE),
+        }
+    }
 }
 
 /// Which callers get a worker. The default admits all.
@@ -79,7 +108,7 @@ impl PooledCalls {
                 peer,
                 service,
                 socket,
-                offer_ends_at: None,
+                stage: Stage::Queued,
                 hold: None,
                 received,
             });
@@ -91,7 +120,7 @@ impl PooledCalls {
     pub(super) fn dismiss(&mut self, admission: Admission) {
         self.calls.retain(|call| match call.hold {
             Some(_) => call.hold == admission.hold,
-            None => !admission.is_drained || call.offer_ends_at.is_some(),
+            None => !admission.is_drained || call.stage.holds_worker(),
         });
     }
 
@@ -103,9 +132,20 @@ impl PooledCalls {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Claimed> {
+        self.calls
+            .retain(|call| call.stage.holds_worker() || call.stage.ends_at().is_none_or(|end| now < end));
         let mut at = 0;
         while let Some(call) = self.calls.get_mut(at) {
-            if let Poll::Ready(request) = call.poll_request(cx) {
+            if matches!(call.stage, Stage::ClaimedLate(_)) {
+                // The bytes after a claim are for the worker.
+                at += 1;
+            } else if let Poll::Ready(request) = call.poll_request(cx) {
+                if let Stage::Expired(offered_at) = call.stage
+                    && request == Some(Request::Claim)
+                {
+                    call.stage = Stage::ClaimedLate(offered_at);
+                    continue;
+                }
                 if let Some(Request::Join(id)) = request
                     && call.hold.is_none()
                     && admission.hold == Some(Hold { holder: call.peer, id })
@@ -117,37 +157,53 @@ impl PooledCalls {
                 {
                     return Poll::Ready(claimed);
                 }
-            } else if call.offer_ends_at.is_some_and(|end| end <= now) {
+            } else if let Stage::Offered(offered_at) = call.stage
+                && offered_at + OFFER_TIME <= now
+            {
+                call.stage = Stage::Expired(offered_at);
                 // The caller's machine is probably gone, so its other calls would each waste an offer too.
                 let peer = call.peer;
-                self.calls.retain(|call| call.peer != peer);
+                self.calls.retain(|call| call.peer != peer || call.stage != Stage::Queued);
                 cx.waker().wake_by_ref();
                 at = 0;
             } else {
                 at += 1;
             }
         }
-        let offers = self.calls.iter().filter(|call| call.offer_ends_at.is_some()).count();
+        let offers = self.calls.iter().filter(|call| call.stage.holds_worker()).count();
         let free_workers = idle_workers.saturating_sub(offers);
-        let is_due = |call: &&mut Waiting| {
-            call.offer_ends_at.is_none()
-                && call.hold == admission.hold
-                && (call.hold.is_some() || !admission.is_drained)
-        };
+        if free_workers > 0
+            && let Some(call) = self.take_late_claim(admission)
+        {
+            return Poll::Ready(Claimed::Worker(call));
+        }
+        let is_due = |call: &&mut Waiting| call.stage == Stage::Queued && call.is_admitted(admission);
         for call in self.calls.iter_mut().filter(is_due).take(free_workers) {
             // If the socket has failed, reading it reports that.
             let _ = call.socket.get_ref().send(&[OFFER]);
-            call.offer_ends_at = Some(now + OFFER_TIME);
+            call.stage = Stage::Offered(now);
         }
-        self.timer.set(self.calls.iter().filter_map(|call| call.offer_ends_at).min());
+        self.timer.set(self.calls.iter().filter_map(|call| call.stage.ends_at()).min());
         if Pin::new(&mut self.timer).poll(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
         Poll::Pending
     }
+
+    /// Removes the oldest admitted call that has claimed an expired offer.
+    fn take_late_claim(&mut self, admission: Admission) -> Option<Call> {
+        let is_due =
+            |call: &Waiting| matches!(call.stage, Stage::ClaimedLate(_)) && call.is_admitted(admission);
+        let at = self.calls.iter().position(is_due)?;
+        self.calls.remove(at)?.into_call()
+    }
 }
 
 impl Waiting {
+    fn is_admitted(&self, admission: Admission) -> bool {
+        self.hold == admission.hold && (self.hold.is_some() || !admission.is_drained)
+    }
+
     /// Reads the caller's next request, and no byte beyond it. `None` means that the caller has gone elsewhere.
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<Request>> {
         while !Request::is_complete(&self.received) {
@@ -163,7 +219,7 @@ impl Waiting {
 
     /// Returns what a request entitles the caller to. Otherwise the call is closed.
     fn claim(self, request: Request, admission: Admission) -> Option<Claimed> {
-        let has_turn = self.offer_ends_at.is_some() && self.hold == admission.hold;
+        let has_turn = self.stage.holds_worker() && self.hold == admission.hold;
         let holder = self.peer;
         match request {
             Request::Claim if has_turn => self.into_call().map(Claimed::Worker),
@@ -266,7 +322,36 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_caller_loses_all_its_places_after_one_offer() {
+    fn a_late_claim_gets_the_next_worker_that_is_not_held() {
+        let now = Instant::now();
+        let later = now + OFFER_TIME;
+        let mut pool = PooledCalls::new();
+        let mut callers = [apply(&mut pool, 1), apply(&mut pool, 2)];
+        poll(&mut pool, 1, now);
+        poll(&mut pool, 1, later);
+        for caller in &mut callers {
+            assert_eq!(received(caller).as_deref(), Some("?"));
+            caller.write_all(b"!").expect("written");
+        }
+        for number in [2, 1] {
+            let claimed = block_on(poll_fn(|cx| pool.poll(1, Admission::default(), later, cx)));
+            assert!(matches!(claimed, Claimed::Worker(call) if call.peer == peer(number)));
+        }
+    }
+
+    #[test]
+    fn a_call_with_an_expired_offer_is_closed_before_its_caller_gives_up() {
+        let now = Instant::now();
+        let mut pool = PooledCalls::new();
+        let mut caller = apply(&mut pool, 1);
+        for (time, answer) in [(now, Some("?")), (now + OFFER_TIME, None), (now + SILENCE, Some(""))] {
+            poll(&mut pool, 1, time);
+            assert_eq!(received(&mut caller).as_deref(), answer);
+        }
+    }
+
+    #[test]
+    fn a_silent_caller_loses_its_other_places_after_one_offer() {
         let now = Instant::now();
         let mut pool = PooledCalls::new();
         let _silent = [apply(&mut pool, 1), apply(&mut pool, 1)];
