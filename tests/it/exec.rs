@@ -21,7 +21,6 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::Path,
     process::{Command, Stdio},
-    thread,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -293,12 +292,18 @@ fn fifty_callers_share_three_boards_and_each_job_runs_once() {
         )
     };
     let commands: Vec<Command> = (0..50).map(|number| dev.job_command(&[], &script(number))).collect();
-    thread::scope(|scope| {
-        for command in commands {
-            let dir = &dev.node.dir;
-            scope.spawn(move || assert_prints(&finish_command(dir, command), ""));
-        }
-    });
+    let mut callers: Vec<Program> =
+        commands.into_iter().map(|command| Program::spawn("exec", command, &dev.node.dir)).collect();
+    // The last caller waits for all the others, so each job is a step with its own patience.
+    for count in 1..=callers.len() {
+        until(&format!("the start of {count} jobs"), || {
+            let runs = fs::read_to_string(&log).ok()?;
+            (runs.lines().count() >= count).then_some(())
+        });
+    }
+    for caller in &mut callers {
+        assert_eq!((caller.ends_within(PATIENCE), caller.next_line()), (Some(0), None));
+    }
     let runs = fs::read_to_string(&log).expect("a log");
     let mut numbers: Vec<u32> =
         runs.lines().filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
