@@ -14,6 +14,9 @@ mkdir -p "$cache"
 # What the function of each step gets as its arguments.
 step_options=()
 
+# Steps that only compute. `steps` runs them in the background, on the processor time that the later steps leave idle.
+background_steps=()
+
 # A program that leaves a check out prints "skipped: WHAT AND WHY", in any language. `steps` finds that in its output.
 skip() { printf 'skipped: %s\n' "$*"; }
 
@@ -92,21 +95,29 @@ steps() {
         "$step" "${step_options[@]}"
         return
     fi
-    local name began seconds verdict output reason table='' skips=() status=0 begun=$SECONDS
+    local name seconds verdict table='' skips=() status=0 begun=$SECONDS records deferred=() lane=''
     local -A count=([passed]=0 [FAILED]=0 [skipped]=0)
-    for name in "$@"; do
-        printf '\n== %s\n' "$name"
-        began=$SECONDS verdict=passed output=$(mktemp)
-        run_step "$name" | tee "$output" || verdict=FAILED status=1
-        while read -r _ reason; do
-            skips+=("$name: $reason")
-            [ "$verdict" = FAILED ] || verdict=skipped
-        done < <(LC_ALL=C grep -ao 'skipped: .*' "$output" | awk '!seen[$0]++')
-        rm "$output"
-        count[$verdict]=$((count[$verdict] + 1)) seconds=$((SECONDS - began))
-        printf '== %s: %s after %d s\n' "$name" "$verdict" "$seconds"
-        table+="$seconds $name $verdict"$'\n'
+    records=$(mktemp -d)
+    for name; do
+        ! is_background_step "$name" || deferred+=("$name")
     done
+    for name; do
+        if ! is_background_step "$name"; then
+            printf '\n== %s\n' "$name"
+            record_step "$name"
+            count_step "$name"
+        elif [ -z "$lane" ]; then
+            run_in_background "${deferred[@]}" &
+            lane=$!
+        fi
+    done
+    [ -z "$lane" ] || wait "$lane"
+    for name in "${deferred[@]}"; do
+        printf '\n== %s\n' "$name"
+        cat "$records/$name.output"
+        count_step "$name"
+    done
+    rm -r "$records"
     printf '\n%8s  %s\n' seconds step
     printf '%s' "$table" | sort -rn | while read -r seconds name verdict; do
         printf '%8d  %-16s %s\n' "$seconds" "$name" "$verdict"
@@ -115,6 +126,36 @@ steps() {
     report_skips "${skips[@]}" || status=1
     printf '\n%d passed, %d failed, %d skipped\n' "${count[passed]}" "${count[FAILED]}" "${count[skipped]}"
     return "$status"
+}
+
+is_background_step() { [[ " ${background_steps[*]} " == *" $1 "* ]]; }
+
+# record_step NAME: runs a step, and leaves its output, verdict and seconds in the folder `records`.
+record_step() {
+    local began=$SECONDS verdict=passed
+    run_step "$1" | tee "$records/$1.output" || verdict=FAILED
+    echo "$verdict $((SECONDS - began))" >"$records/$1.result"
+}
+
+# run_in_background NAME...: for a subshell, which it gives the lowest priority.
+run_in_background() {
+    local name
+    chrt --idle --pid 0 "$BASHPID"
+    for name; do record_step "$name" >/dev/null; done
+}
+
+# count_step NAME: adds a recorded step to the results of `steps`.
+count_step() {
+    local verdict seconds reason
+    read -r verdict seconds <"$records/$1.result"
+    [ "$verdict" != FAILED ] || status=1
+    while read -r _ reason; do
+        skips+=("$1: $reason")
+        [ "$verdict" = FAILED ] || verdict=skipped
+    done < <(LC_ALL=C grep -ao 'skipped: .*' "$records/$1.output" | awk '!seen[$0]++')
+    count[$verdict]=$((count[$verdict] + 1))
+    printf '== %s: %s after %d s\n' "$1" "$verdict" "$seconds"
+    table+="$seconds $1 $verdict"$'\n'
 }
 
 # Each step is a process of its own: the same script again, with WARREN_CI_STEP in its environment. `set -e` holds in
