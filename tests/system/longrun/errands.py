@@ -66,8 +66,7 @@ class Errands:
 
     def publish(self) -> None:
         resident = self.resident
-        words = ["--wait", "300"] if resident.is_old else ["--queue"]
-        self.lab.ledger.write("readings", resident.name, lambda text: resident.pub(*words, "family/readings", text))
+        self.lab.ledger.write("readings", resident.name, lambda text: resident.pub("--queue", "family/readings", text))
 
     def write_letter(self) -> None:
         friend = next(self.friends)

@@ -1,8 +1,8 @@
 """Three homes go through upgrades, visitors, pulled plugs and wrong clocks. Nothing acknowledged is lost.
 
   home    NAT                    nodes                             beside them
-  flat    port-restricted        ada, nas (first 0.6)              Home Assistant, the member page, two leaves of ada
-  cabin   random ports           pi (first 0.6), shed (first 0.6)  zigbee2mqtt
+  flat    port-restricted        ada, nas (upgraded)               Home Assistant, the member page, two leaves of ada
+  cabin   random ports           pi (upgraded), shed (upgraded)    zigbee2mqtt
   office  the router in qemu     router, desk
 
 They have no relay, and meet in the lab's mainline DHT. README.md beside this file says what happens to them, what is
