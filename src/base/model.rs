@@ -18,6 +18,7 @@ mod offline_after;
 pub(crate) mod profile;
 pub(crate) mod recovery_code;
 pub(crate) mod relation;
+pub(crate) mod release;
 mod role;
 pub(crate) mod roster_name;
 pub(crate) mod space;

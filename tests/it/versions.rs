@@ -1,4 +1,4 @@
-//! A client meets a node that still runs an older program.
+//! A client meets a node that runs another release.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -11,40 +11,36 @@ use libp2p::PeerId;
 
 use crate::net::{Dir, Ended, Json, Node, finish};
 
-/// A control socket that answers the check as an old node does, and accepts all else.
-struct OldNode {
+/// A control socket that states a version, if it has one, and accepts all commands.
+struct OtherNode {
     dir: Dir,
     commands: Receiver<String>,
 }
 
-impl OldNode {
-    fn start(knows_ping: bool) -> Self {
+impl OtherNode {
+    fn start(version: Option<&'static str>) -> Self {
         let dir = Dir::new();
         let listener = UnixListener::bind(dir.path("old")).expect("binds");
         let (sender, commands) = mpsc::channel();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 // A client may end before it has read all.
-                let _ = Self::serve(&stream, knows_ping, &sender);
+                let _ = Self::serve(&stream, version, &sender);
             }
         });
-        OldNode { dir, commands }
+        OtherNode { dir, commands }
     }
 
-    fn serve(mut stream: &UnixStream, knows_ping: bool, commands: &Sender<String>) -> io::Result<()> {
+    fn serve(mut stream: &UnixStream, version: Option<&str>, commands: &Sender<String>) -> io::Result<()> {
+        let version = version.map(|version| format!(r#","version":"{version}""#)).unwrap_or_default();
         for line in BufReader::new(stream).lines() {
             let command = Json::parse(&line?);
             let id = if command.has("id") { command.number("id") } else { 0.0 };
-            let fields = match if command.has("cmd") { command.text("cmd") } else { "upgrade" } {
-                "ping" if knows_ping => r#""event":"error","cmd":"ping","error":"bad_command""#,
-                "ping" => r#""event":"error","error":"bad_command""#,
-                "whoami" => r#""event":"ok""#,
-                name => {
-                    commands.send(name.into()).expect("the test listens");
-                    r#""event":"ok","room":"den""#
-                }
-            };
-            writeln!(stream, r#"{{{fields},"id":{id}}}"#)?;
+            let name = if command.has("cmd") { command.text("cmd") } else { "upgrade" };
+            if name != "whoami" {
+                commands.send(name.into()).expect("the test listens");
+            }
+            writeln!(stream, r#"{{"event":"ok","room":"den","id":{id}{version}}}"#)?;
         }
         Ok(())
     }
@@ -70,8 +66,8 @@ impl OldNode {
 }
 
 #[test]
-fn an_unsupported_node_is_only_stopped() {
-    let node = OldNode::start(false);
+fn a_node_that_states_no_version_is_only_stopped() {
+    let node = OtherNode::start(None);
     let port = format!("{}:22", PeerId::random());
     node.assert_refused(&["invite", "--private", "--once", "den"]);
     node.assert_refused(&["allow", "--for", "1h", "pi", "22"]);
@@ -80,6 +76,10 @@ fn an_unsupported_node_is_only_stopped() {
     node.assert_refused(&["sub", "den"]);
     node.assert_refused(&["send", "a"]);
     node.assert_refused(&["pair"]);
+    node.assert_refused(&["leave", "den"]);
+    node.assert_refused(&["remove", "pi"]);
+    node.assert_refused(&["hold", "--", "true"]);
+    node.assert_refused(&["forward", "--socks", "0", "pi"]);
     node.assert_refused(&["forward", "--stdio", &port]);
     let (status, _) = node.run(&["status"]);
     assert!(status.code == Some(1) && status.stderr.contains("restart the node"), "{status:?}");
@@ -87,19 +87,14 @@ fn an_unsupported_node_is_only_stopped() {
 }
 
 #[test]
-fn a_node_of_the_previous_release_gets_only_what_it_does_right() {
-    let node = OldNode::start(true);
-    let photo = node.dir.file("photo.jpg", "photo", 0o600);
-    node.assert_refused(&["leave", "den"]);
-    node.assert_refused(&["leave", "--delete", "den"]);
-    node.assert_refused(&["attach", &photo]);
-    node.assert_refused(&["remove", "pi"]);
-    node.assert_refused(&["forward", "--socks", "0", "pi"]);
-    node.assert_refused(&["hold", "--", "true"]);
-    node.assert_accepted(&["attach", "--original", &photo], "attach");
-    node.assert_accepted(&["remove", "--room", "den", "pi"], "remove");
-    node.assert_accepted(&["allow", "--for", "1h", "pi", "22"], "allow");
-    node.assert_accepted(&["status"], "status");
+fn the_number_decides_whether_a_node_gets_commands() {
+    let allow = ["allow", "--for", "1h", "pi", "22"];
+    for version in ["0.6.9", "unknown"] {
+        OtherNode::start(Some(version)).assert_refused(&allow);
+    }
+    for version in ["0.7.0", "0.10.0", "1.0.0-rc.1"] {
+        OtherNode::start(Some(version)).assert_accepted(&allow, "allow");
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::{
 
 use tinyjson::JsonValue;
 
-use super::{CtlError, client::ControlClient, connect, version::Release};
+use super::{CtlError, client::ControlClient, connect};
 use crate::{
     app::frontend::{
         json::{Object, Reading, value::string},
@@ -194,14 +194,14 @@ impl Query {
             .array("except", self.except.iter().map(|peer| string(peer)));
         let mut client = connect(self.control.clone())?;
         if goal == Goal::Hold || self.hold.is_some() {
-            client.require(Release::Current)?;
+            client.check_release()?;
         } else {
             // Calls come in bursts, and should not hold a slot for a check. An old node refuses the upgrade.
             client.skip_release_check();
         }
         let mut answer = match client.upgrade_to(upgrade) {
             Err(CtlError::Refused(refusal)) if refusal.is("bad_value") => {
-                connect(self.control.clone())?.require(Release::Previous)?;
+                connect(self.control.clone())?.check_release()?;
                 return Err(CtlError::Refused(refusal));
             }
             answer => answer?.value,

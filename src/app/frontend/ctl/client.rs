@@ -25,10 +25,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
 pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
-use super::{
-    CtlError, RefusedCommand, limits,
-    version::{self, Release},
-};
+use super::{CtlError, RefusedCommand, limits, version};
 use crate::{
     app::frontend::{
         json::{self, Object, Reading, Upgrade},
@@ -40,6 +37,7 @@ use crate::{
         model::{
             PeerName, Room,
             limits::{MEMBERS, ROOMS},
+            release::Release,
             spelling,
         },
         signals::Signals,
@@ -88,8 +86,8 @@ pub(in crate::app::frontend) struct ControlClient {
     pub(super) answer_timeout: Duration,
     /// The remote peer that answers, after [`Self::open`] has connected this client to it.
     remote_peer: Option<String>,
-    /// The release of the node that answers, once it is known.
-    release: Option<Release>,
+    /// Whether the node that answers has passed [`Self::check_release`], or need not pass it.
+    is_release_checked: bool,
     /// Maximum length of a received line.
     pub(super) line_bytes: usize,
     /// If set, these signals interrupt [`Self::wait`] instead of terminating the process.
@@ -132,7 +130,7 @@ impl ControlClient {
             quoted_room: None,
             answer_timeout: limits::CONTROL_TIMEOUT,
             remote_peer: None,
-            release: None,
+            is_release_checked: false,
             line_bytes: CONTROL_LINE_BYTES,
             signals: None,
             throttling_watch: None,
@@ -185,45 +183,35 @@ impl ControlClient {
         self.ask_together(std::slice::from_ref(command))
     }
 
-    /// Fails if the node is older than `oldest`, or does not answer. Only the first call asks the node.
-    pub(super) fn require(&mut self, oldest: Release) -> Result<(), CtlError> {
-        let release = match self.release {
-            Some(release) => release,
-            None => self.ask_release()?,
-        };
-        self.release = Some(release);
-        if release >= oldest {
+    /// Fails if the node is older than the previous release, or does not answer. A node that has passed is
+    /// not asked again.
+    ///
+    /// The question does not count as the first exchange, and uses up no ID, since `--json` prints the IDs of
+    /// the user's commands.
+    pub(super) fn check_release(&mut self) -> Result<(), CtlError> {
+        if self.is_release_checked {
             return Ok(());
         }
-        Err(self.remote_peer.clone().map_or(CtlError::OldNode, CtlError::OldPeer))
+        let path = self.reconnect_path.clone();
+        let id = self.sent_commands + 1;
+        let answer = self.exchange(&(Object::command("whoami").number("id", id).line() + "\n"), id);
+        self.reconnect_path = path;
+        self.may_have_delivered_message = false;
+        self.check_stated_release(&answer?.value)
+    }
+
+    /// Fails unless an answer to `whoami` or `status` states the previous release or a later one.
+    pub(super) fn check_stated_release(&mut self, answer: &JsonValue) -> Result<(), CtlError> {
+        if Release::of_version(answer.text("version")).is_none_or(|release| release < Release::PREVIOUS) {
+            return Err(self.remote_peer.clone().map_or(CtlError::OldNode, CtlError::OldPeer));
+        }
+        self.is_release_checked = true;
+        Ok(())
     }
 
     /// Lets a node of any release have the following commands.
     pub(super) fn skip_release_check(&mut self) {
-        self.release = Some(Release::Current);
-    }
-
-    /// Only a current node states its version. The previous release is the first that has `ping`.
-    fn ask_release(&mut self) -> Result<Release, CtlError> {
-        if self.probe("whoami")?.has("version") {
-            return Ok(Release::Current);
-        }
-        // Without a peer, the node refuses this. The refusal has a `cmd` only if the node knows the command.
-        Ok(if self.probe("ping")?.has("cmd") { Release::Previous } else { Release::Unsupported })
-    }
-
-    /// Sends a command that has no effect, and returns the answer or the refusal. This does not count as the
-    /// first exchange, and uses up no ID, since `--json` prints the IDs of the user's commands.
-    fn probe(&mut self, name: &str) -> Result<JsonValue, CtlError> {
-        let path = self.reconnect_path.clone();
-        let id = self.sent_commands + 1;
-        let answer = self.exchange(&(Object::command(name).number("id", id).line() + "\n"), id);
-        self.reconnect_path = path;
-        self.may_have_delivered_message = false;
-        match answer {
-            Err(CtlError::Refused(refusal)) => Ok(refusal.answer()),
-            answer => Ok(answer?.value),
-        }
+        self.is_release_checked = true;
     }
 
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer
@@ -231,8 +219,8 @@ impl ControlClient {
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
         // A node that hangs would send a message when it recovers, long after the command has given up. The
         // check also keeps messages from such a node.
-        if self.release != Some(Release::Current) && commands.iter().any(version::needs_check) {
-            self.require(Release::Previous)?;
+        if commands.iter().any(version::needs_check) {
+            self.check_release()?;
         }
         let mut lines = String::new();
         let first = self.sent_commands + 1;
@@ -293,7 +281,7 @@ impl ControlClient {
             Err(e) => Err(e),
             Ok(_) => {
                 self.remote_peer = Some(name);
-                self.release = None;
+                self.is_release_checked = false;
                 Ok(())
             }
         }
@@ -332,7 +320,7 @@ impl ControlClient {
 
     /// Sends an upgrade in its JSON form, and waits for its answer.
     pub(in crate::app::frontend) fn upgrade_to(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
-        self.require(Release::Previous)?;
+        self.check_release()?;
         self.exchange(&(upgrade.line() + "\n"), 0)
     }
 

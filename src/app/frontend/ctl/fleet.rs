@@ -19,7 +19,6 @@ use super::{
     own_node::started_or_running,
     print_progress,
     pubsub::parse_timeout,
-    version::{self, Release},
 };
 use crate::{
     app::{
@@ -181,7 +180,6 @@ impl Addressee {
         let command_json = command_json.clone();
         let local_peer = nodes.first().map(|node| node.text("peerId").to_owned());
         let time = self.answer_timeout.unwrap_or(FLEET_TIMEOUT);
-        let needs_current = version::needs_current(command);
         let ask = move |peer: String| {
             // The local node is asked without a tunnel. For the others, `is_all` only lowers the line limit.
             let is_remote = Some(&peer) != local_peer.as_ref();
@@ -191,11 +189,7 @@ impl Addressee {
                 answer_timeout: Some(time + limits::FLEET_GRACE),
                 ..this
             };
-            let mut client = one_node.connect()?;
-            if needs_current {
-                client.require(Release::Current)?;
-            }
-            client.ask(&command_json)
+            one_node.connect()?.ask(&command_json)
         };
         ask_each(nodes, time, ask, &|node, name, answer| {
             if json {

@@ -27,7 +27,6 @@ use super::{
     connect, contacts, is_node_absent, limits,
     own_node::{OwnNode, Start, open},
     print_progress,
-    version::Release,
 };
 use crate::{
     app::{
@@ -116,9 +115,6 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     // the node tries instead.
     let sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
     let upgrade = Upgrade::Forward(peer, route.ends.service.clone(), listen);
-    // The previous release lets every user of the machine use a proxy.
-    let oldest = if args.socks.is_some() && !args.all_users { Release::Current } else { Release::Previous };
-    client.require(oldest)?;
     let answer = client.upgrade_with(&upgrade, &sockets, args.all_users)?;
     let id = answer.value.text("peerId");
     let listen = answer.value.text("listen");
@@ -143,7 +139,6 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
                 // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
                     let mut client = connect_to_node(&|_| Err(String::new()))?.0;
-                    client.require(oldest)?;
                     client.upgrade_with(&upgrade, &sockets, args.all_users).map(|_| client)
                 };
                 client = reconnect(&mut attempt, &|| false).ok_or(CtlError::Gone)?;

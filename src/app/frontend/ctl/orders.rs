@@ -20,7 +20,6 @@ use super::{
     limits, listing, mail, mainline,
     outcome::{self, Outcome},
     ping, print, print_notes, recovery, rollout, send, session, transfers,
-    version::{self, Release},
 };
 use crate::{
     app::{
@@ -183,9 +182,7 @@ fn ask(
 /// Asks for the status of the local node, and fails if that node needs a restart before it is of any use.
 fn ask_status(client: &mut ControlClient, command_json: &Object) -> Result<ReceivedLine, CtlError> {
     let status = client.ask(command_json)?;
-    if !status.value.has("version") {
-        client.require(Release::Previous)?;
-    }
+    client.check_stated_release(&status.value)?;
     Ok(status)
 }
 
@@ -241,9 +238,6 @@ fn prepare(
     mut command_json: Object,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
-    if version::needs_current(command) {
-        client.require(Release::Current)?;
-    }
     match command {
         Command::Join(room) if features::ROOMS.is_built => client.enable_room_warnings(room),
         Command::Devices { .. } => {

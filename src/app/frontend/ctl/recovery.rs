@@ -12,7 +12,6 @@ use super::{
     job::{Job, usage},
     limits, print,
     pubsub::seconds,
-    version::Release,
 };
 use crate::{
     app::frontend::{
@@ -46,11 +45,9 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
     }
     let is_script = !io::stderr().is_terminal();
     let command = Object::command("recovery_code").text("room", room).flag_if("repeatable", is_script);
-    // The previous release would make the code, and then forget it.
-    let oldest = if is_script { Release::Current } else { Release::Previous };
-    let answer = match client.require(oldest).and_then(|()| client.ask(&command)) {
+    let answer = match client.ask(&command) {
         // The room and the invitation exist, so the command has not failed.
-        Err(why @ (CtlError::Refused(_) | CtlError::OldNode)) => {
+        Err(why @ CtlError::Refused(_)) => {
             print_error(&format!(
                 "'{room}' has no recovery code until you run 'warren recovery-code {room}': {why}"
             ));

@@ -32,7 +32,6 @@ use super::{
     forward::reconnect,
     print_progress,
     pubsub::{number, parse_timeout},
-    version::Release,
 };
 use crate::{
     app::{
@@ -132,7 +131,6 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     let time = parse_timeout(args.timeout.clone(), REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
-        client.require(Release::Current)?;
         let upgrade = Upgrade::Answer(service.clone(), callers.current_grantees(&args)?);
         client.serve(&upgrade, &callers.namings).map(|_| client)
     };

@@ -31,10 +31,7 @@ pub(crate) fn manage_forwards(
         }
         client => client?,
     };
-    let answer = match client.ask(&command) {
-        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::OldNode),
-        answer => answer,
-    };
+    let answer = client.ask(&command);
     if args.json {
         return print_json(answer);
     }

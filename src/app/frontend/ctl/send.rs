@@ -8,7 +8,6 @@ use super::{
     job::Job,
     outcome::{self, Outcome, Unstored},
     print_json, unless_closed,
-    version::Release,
 };
 use crate::{
     app::frontend::{commands::AnswerContext, json::Object},
@@ -20,7 +19,7 @@ pub(super) fn run(job: &Job<'_>) -> Result<(), CtlError> {
     let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
     let mut client = job.node.connect()?;
     // A node that hangs is reported now, and not only when the input has a line.
-    client.require(Release::Previous)?;
+    client.check_release()?;
     let mut sender = Sender { job, client, room, unstored: Unstored::default() };
     if job.has("text") {
         sender.send(&job.words("text").join(" ")).map_err(|(outcome, error)| outcome.explain(error))?;

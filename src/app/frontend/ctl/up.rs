@@ -32,7 +32,6 @@ use super::{
     service::{INIT_SCRIPT, Kind, Service, cannot_write, needs_package, poll_until},
     session,
     sockets::{self, socket_for_state_dir},
-    version::Release,
 };
 use crate::{
     app::{
@@ -450,7 +449,7 @@ impl Setup {
             check_identity(&status).is_err()
                 || (service.kind() != Kind::System && changes::has_other_key(&status, config))
         };
-        let is_unsupported = matches!(client.require(Release::Previous), Err(CtlError::OldNode));
+        let is_unsupported = matches!(client.check_release(), Err(CtlError::OldNode));
         let needs_restart = if has_new_unit || is_unsupported || has_wrong_key() {
             true
         } else if has_manager {

@@ -116,9 +116,6 @@ class Subscription(Resource):
     def _handle(self, event: Json) -> Message | Gap | None:
         """Apply an event, and return what the application should get for it."""
         if event.get("cmd") == "follow":
-            if "filter" not in event:
-                self._link.disconnect()
-                raise WarrenError("the running node is too old for subscriptions; restart the node")
             self._node.note_privacy(self._room, event)
             self._cursor = Cursor(event["cursor"])
             self._is_following = True
