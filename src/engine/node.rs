@@ -30,6 +30,7 @@ mod listening;
 #[cfg_attr(not(any(feature = "access", feature = "mainline")), path = "node/inert/meeting.rs")]
 mod meeting;
 mod network;
+mod old_peers;
 pub(crate) mod paired_rooms;
 mod pairing;
 mod parts;
@@ -70,6 +71,7 @@ use self::{
     dht::Dht,
     exposure::Exposure,
     listening::Listening,
+    old_peers::OldPeers,
     pairing::Pairings,
     parts::Parts,
     pings::Pings,
@@ -122,6 +124,7 @@ pub(crate) struct Node {
     /// Keeps the node reachable for browsers.
     browsers: Browsers,
     connections: Connections,
+    old_peers: OldPeers,
     /// Looks for other ways to a peer when a connection carries little or nothing.
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     rooms: OptionalRooms,
@@ -257,6 +260,7 @@ impl Node {
             connections: Connections::from_settings(
                 peering, local, bootstrap, &streams, now, given_up, carriers,
             ),
+            old_peers: OldPeers::default(),
             paths,
             rooms,
             pings: Optional::new(|| Pings::new(&streams)),

@@ -320,26 +320,6 @@ fn a_key_that_proves_nothing_is_ignored() {
     assert!(target.other_messages().is_empty());
 }
 
-/// Such a member announces itself without a message number.
-#[test]
-fn a_member_that_is_too_old_is_named_once_and_still_heard() {
-    let (mut target, _beyond) = two();
-    let old = Hostile::meet(&target.addr);
-    let key = Keypair::generate_ed25519();
-    let room = "lobby".parse().expect("a room");
-    let nick = "old".parse().expect("a nickname");
-    let here = Body::Here(Vec::new(), Vec::new());
-    let now = now_ms();
-    for (n, body) in (0..).zip([here.clone(), here, Body::text("still heard")]) {
-        old.say(&seal(&key, &room, &nick, Timestamp::from_ms(now + n), &body).expect("signs"));
-    }
-    target.hear("still heard");
-    let warning = format!("the warren of {} in 'lobby' is too old", key.public().to_peer_id());
-    target.program.until_logged(&warning);
-    let log = target.program.log();
-    assert_eq!(log.matches("is too old").count(), 1, "{log}");
-}
-
 /// gossipsub forgets an id after a while; the replay filter does not.
 #[test]
 fn a_replayed_message_is_not_delivered() {

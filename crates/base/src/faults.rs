@@ -51,7 +51,7 @@ pub enum Kind {
     Clock,
     /// A configured bootstrap peer, relay or STUN server has been down for a minute.
     HostDown,
-    /// A part of the node does not work, such as mDNS, the log or a disk that hangs.
+    /// A part of the node does not work, such as mDNS, the log or a disk that hangs, or a peer is too old.
     Unavailable,
     /// A limit of memory, disk space or a relay is nearly used up, or has caused a loss.
     OverBudget,

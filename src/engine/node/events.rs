@@ -334,6 +334,7 @@ impl Node {
     /// Handles a peer's identify message, which lists its addresses and its protocols.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
         let is_first = !self.connections.table.is_identified(&peer, id);
+        self.refuse_if_old(peer, id, &info.agent_version, now);
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.contacts.note_addresses(peer, &self.connections.book, now);

@@ -256,12 +256,6 @@ impl Pairings {
         }
         let greeting = Greeting::parse(greeting);
         let nick = greeting.nick(peer, request.roster_name.as_ref());
-        // Only a host may refuse: by the time that a guest is here, its host has stored the contact.
-        if request.code.is_none() && !greeting.has_receipts {
-            return Err(Refusal::Contact(format!(
-                "the warren of {nick} ({peer}) is too old; upgrade it, and pair again"
-            )));
-        }
         let name =
             request.name.clone().unwrap_or_else(|| cx.node.contacts.stored().choose_unused_name(&nick, peer));
         cx.node.contacts.add(name.clone(), *peer, *secret)?;

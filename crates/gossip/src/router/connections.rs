@@ -128,6 +128,19 @@ impl Router {
         self.schedule_heartbeat(now);
     }
 
+    /// Stops using a connection that stays open, and reports that the peer has left its topics. Without
+    /// another connection, the peer is sent nothing and its RPCs are ignored.
+    #[doc(hidden)]
+    pub fn shut_out(&mut self, id: &PeerId, connection: ConnectionId, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        for topic in std::mem::take(&mut peer.subscribed).iter() {
+            peer.unreported_departures.insert(topic);
+        }
+        peer.mesh = TopicSet::default();
+        report_departures(id, peer, &mut self.actions);
+        self.on_disconnected(id, connection, now);
+    }
+
     /// Whether a recently disconnected peer was in a mesh.
     #[doc(hidden)]
     pub fn was_in_mesh(&self, id: &PeerId) -> bool {

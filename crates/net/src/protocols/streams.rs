@@ -26,7 +26,11 @@ use libp2p::{
         handler::{ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound},
     },
 };
-use warren_base::{flat::FlatSet, logs, mutex::Mutex};
+use warren_base::{
+    flat::{FlatMap, FlatSet},
+    logs,
+    mutex::Mutex,
+};
 
 use super::{
     exchanges::Exchanges,
@@ -107,6 +111,18 @@ struct Offered {
     named: FlatSet<PeerId>,
     /// Tracks which connections may be carrying an unfinished stream.
     exchanges: Exchanges,
+    /// The open connections on which only some protocols may be used.
+    restrictions: FlatMap<ConnectionId, Restriction>,
+}
+
+/// Limits the protocols of one connection, in both directions.
+///
+/// To the peer, a refused stream looks like one for which this node is too busy. A refusal to negotiate would
+/// tell the peer that this node lacks the protocol, and so needs nothing from it.
+pub struct Restriction {
+    pub allows: fn(&StreamProtocol) -> bool,
+    /// The text of the error for a stream that this node tries to open.
+    pub why: String,
 }
 
 struct OfferedProtocol {
@@ -120,6 +136,11 @@ struct OfferedProtocol {
 impl Offered {
     fn find(&mut self, name: &StreamProtocol) -> Option<&mut OfferedProtocol> {
         self.protocols.iter_mut().find(|offer| offer.name == *name)
+    }
+
+    /// Returns the restriction that forbids a protocol on a connection, if there is one.
+    fn restriction(&self, connection: ConnectionId, name: &StreamProtocol) -> Option<&Restriction> {
+        self.restrictions.get(&connection).filter(|restriction| !(restriction.allows)(name))
     }
 }
 
@@ -192,6 +213,12 @@ impl Behaviour {
         self.connections.on_identified(peer, connection);
     }
 
+    /// Restricts an open connection until it closes. Opening a forbidden stream fails with
+    /// [`io::ErrorKind::PermissionDenied`], and an inbound one is dropped.
+    pub fn restrict(&mut self, connection: ConnectionId, restriction: Restriction) {
+        self.control.offers.lock().restrictions.insert(connection, restriction);
+    }
+
     /// Exempts a connected peer that the user configured from per-network limits.
     pub fn on_named(&mut self, peer: PeerId) {
         self.control.offers.lock().named.insert(peer);
@@ -248,6 +275,7 @@ impl NetworkBehaviour for Behaviour {
         if let FromSwarm::ConnectionClosed(closed) = event {
             let mut offers = self.control.offers.lock();
             offers.exchanges.on_closed(closed.connection_id);
+            offers.restrictions.remove(&closed.connection_id);
             if closed.remaining_established == 0 {
                 offers.named.remove(&closed.peer_id);
             }
@@ -262,7 +290,14 @@ impl NetworkBehaviour for Behaviour {
         while let Poll::Ready(Some((target, request))) = self.requests.poll_next_unpin(cx) {
             // If there is no such connection, the request is dropped, which its caller notices.
             if let Some((peer_id, id)) = self.find(target) {
-                self.control.offers.lock().exchanges.on_stream(&request.name, id);
+                let mut offers = self.control.offers.lock();
+                if let Some(Restriction { why, .. }) = offers.restriction(id, &request.name) {
+                    let error = io::Error::new(io::ErrorKind::PermissionDenied, why.clone());
+                    // The caller may not wait any more.
+                    let _ = request.reply.send(Err(error));
+                    continue;
+                }
+                offers.exchanges.on_stream(&request.name, id);
                 let handler = NotifyHandler::One(id);
                 return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: request });
             }
@@ -288,6 +323,9 @@ impl Handler {
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
         let mut offers = self.offers.lock();
+        if offers.restriction(self.connection, name).is_some() {
+            return;
+        }
         // The IP address under which the stream counts for the limits per network; `None` is exempt.
         let origin =
             if offers.named.contains(&self.peer) { None } else { self.next_hop.origin(&offers.networks) };

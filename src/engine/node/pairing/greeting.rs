@@ -13,7 +13,8 @@ use crate::{
     },
 };
 
-/// The word by which a sender announces that it acknowledges the host's verdict.
+/// The word by which a sender announces that it acknowledges the host's verdict. A host of the previous
+/// release refuses a guest without it.
 const RECEIPT: &str = "receipt";
 
 /// A received greeting. The other end has chosen its contents, so each part is checked when it is used.
@@ -21,7 +22,6 @@ pub(super) struct Greeting<'a> {
     name: &'a str,
     permissions: &'a str,
     invitation: &'a str,
-    pub(super) has_receipts: bool,
 }
 
 impl<'a> Greeting<'a> {
@@ -42,7 +42,7 @@ impl<'a> Greeting<'a> {
     pub(super) fn parse(text: &'a str) -> Self {
         let mut lines = text.split('\n');
         let mut next = || lines.next().unwrap_or_default();
-        Greeting { name: next(), permissions: next(), invitation: next(), has_receipts: next() == RECEIPT }
+        Greeting { name: next(), permissions: next(), invitation: next() }
     }
 
     /// Returns a name for the sender as a contact. `roster_name` is the name, such as `ada/phone`, that the
@@ -93,7 +93,6 @@ mod tests {
         let text = Greeting::compose("pi", &[Permission::Files, Permission::Operator], None);
         assert_eq!(text, "pi\nfiles operator \n\nreceipt");
         let greeting = Greeting::parse(&text);
-        assert!(greeting.has_receipts && !Greeting::parse("pi\nfiles operator \n").has_receipts);
         assert_eq!(greeting.nick(&peer(1), None), nick("pi"));
         assert!(greeting.permissions().eq([Permission::Files, Permission::Operator]));
     }

@@ -14,7 +14,7 @@ use std::{
 
 use async_channel::Sender;
 use futures::AsyncWriteExt;
-use libp2p::{Stream, StreamProtocol};
+use libp2p::Stream;
 
 use super::ReplySender;
 use crate::{
@@ -34,14 +34,6 @@ use crate::{
 
 /// The pauses between the offers of one file.
 const RETRY: Backoff = Backoff { first: TRANSFER_RETRY_FIRST, most: TRANSFER_RETRY_MOST };
-
-/// A protocol that this node never speaks. A peer that has it, but lacks the version that an offer needs,
-/// accepts files and is too old.
-const OBSOLETE_PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/file/1.0.0");
-
-/// The error kind by which `open_and_offer` reports such a peer. The kind is only a marker. `Unsupported` is
-/// taken: it means that the peer accepts no files.
-const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 /// How long a transfer waits for its peer, or for acceptance, before it fails. A restart resets this time.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -284,10 +276,11 @@ impl Slot {
             Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => {
                 self.on_verdict(OfferStatus::NotAllowed, "")
             }
-            Some(Err(e)) if e.kind() == TOO_OLD => {
-                let cause = format!("the warren of {} is too old; upgrade it", self.record.transfer.peer);
+            // This node refuses the peer, and the error says why.
+            Some(Err(e)) if e.kind() == io::ErrorKind::PermissionDenied => {
+                let cause = e.to_string();
                 if self.record.has_begun {
-                    // What has arrived is kept, and the rest follows after the upgrade.
+                    // What has arrived is kept, and the rest follows when the refusal has ended.
                     self.record.set_state(State::Waiting, &cause);
                 } else {
                     self.lease = None;
@@ -404,7 +397,14 @@ impl Slot {
             let mut pause = Duration::ZERO;
             loop {
                 let sent = match open_and_offer(&lease, &withdrawal, pause).await {
-                    Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | TOO_OLD) => return Err(e),
+                    Err(e)
+                        if matches!(
+                            e.kind(),
+                            io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied
+                        ) =>
+                    {
+                        return Err(e);
+                    }
                     sent => sent,
                 };
                 if let Ok((mut stream, version)) = sent
@@ -435,13 +435,7 @@ impl Slot {
 async fn open_and_offer(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
     Delay::new(pause).await;
     let version = if offer.traits.kind == Kind::Folder { Version::Three } else { Version::Two };
-    let mut stream = match lease.open(version.protocol()).await {
-        Err(e) if e.kind() == io::ErrorKind::Unsupported => {
-            lease.open(OBSOLETE_PROTOCOL).await?;
-            return Err(TOO_OLD.into());
-        }
-        stream => stream?,
-    };
+    let mut stream = lease.open(version.protocol()).await?;
     // Errors are ignored, because a receiver that refuses does not read the offer. Its reply says so, and any
     // other error shows when the reply is read.
     let _ = stream.write_all(&offer.encode()).await;

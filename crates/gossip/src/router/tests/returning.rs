@@ -53,3 +53,23 @@ fn it_gets_none_of_its_own_messages_back() {
     let router = &network.nodes[1].router;
     assert_eq!(router.received(router.find("den").expect("joined")).0, 0);
 }
+
+#[test]
+fn a_peer_that_is_shut_out_exchanges_messages_only_over_a_new_connection() {
+    let mut network = Network::full(2, &["den"]);
+    let peer = network.nodes[1].id;
+    let now = network.now;
+    network.nodes[0].router.shut_out(&peer, connection(0), now);
+    // A router without receivers may refuse the message.
+    let _ = network.publish(0, "den", "withheld");
+    network.publish(1, "den", "ignored").expect("published");
+    network.run(Duration::from_secs(5));
+    assert!(network.texts(0).is_empty() && network.texts(1).is_empty());
+    network.disconnect(0, 0);
+    network.disconnect(0, 1);
+    network.connect(0, 1);
+    network.run(Duration::from_secs(5));
+    network.publish(0, "den", "back").expect("published");
+    network.run(Duration::from_secs(1));
+    assert!(network.texts(1).contains(&"back"));
+}

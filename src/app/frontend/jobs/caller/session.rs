@@ -135,7 +135,7 @@ impl<'a> Session<'a> {
                     self.stage = Stage::Released;
                     writer.send(Kind::Confirmed, &[])?;
                 }
-                (Kind::Declined, false) => return Ok(Ending::Declined(explain_refusal(text()))),
+                (Kind::Declined, false) => return Ok(Ending::Declined(text())),
                 (Kind::Started, false) => self.attach(payload, is_attached, writer, &window)?,
                 (Kind::InputTaken, true) => _ = pieces_in_flight.try_recv(),
                 (Kind::Output | Kind::Errors, true) => {
@@ -208,15 +208,6 @@ impl<'a> Session<'a> {
     fn report_missing_result(&mut self, why: &str) {
         self.has_all_results = false;
         notices::print(&format!("cannot fetch from {}: {why}", self.board));
-    }
-}
-
-/// Adds the likely cause to a runner's complaint about the job's description.
-fn explain_refusal(why: String) -> String {
-    if why == wire::violation().to_string() {
-        "its warren is too old for shared libraries, --project and --shell; upgrade it".into()
-    } else {
-        why
     }
 }
 

@@ -11,10 +11,7 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use crate::{
-    base::{
-        logs,
-        model::{Nick, OfflineAfter, Timestamp},
-    },
+    base::model::{Nick, OfflineAfter, Timestamp},
     engine::rooms::{
         envelope::Envelope,
         limits,
@@ -30,9 +27,6 @@ const NEWCOMER_ANSWER_SPACING: Duration = Duration::from_millis(400);
 /// Minimum time between two messages by which this node tells a room that its user is typing.
 const TYPING_SEND_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Maximum number of outdated members of a room that the log names, since anybody can make up members.
-const OUTDATED_MEMBERS: usize = 16;
-
 /// The online members of one room, and the schedule of this node's announcements.
 pub(crate) struct Presence {
     members: Members,
@@ -40,8 +34,6 @@ pub(crate) struct Presence {
     /// The neighbours that are in the room only to send. Peers that have left are removed when the next
     /// neighbour is added.
     senders: Vec<PeerId>,
-    /// The members that the log has named as outdated.
-    outdated: Vec<PeerId>,
     /// When this node last sent a typing mark.
     last_typing_mark: Option<Instant>,
     /// This node's `--offline-after`.
@@ -79,7 +71,6 @@ impl Presence {
             members: Members::default(),
             announcer: Announcer::new(now),
             senders: Vec::new(),
-            outdated: Vec::new(),
             last_typing_mark: None,
             offline_after,
         }
@@ -150,21 +141,15 @@ impl Presence {
     }
 
     /// Records the clock and the pulse of an announcement's author. `time` is the current time by this node's
-    /// clock. Warns once if the author's warren is too old.
+    /// clock.
     pub(crate) fn on_announcement(&mut self, envelope: &Envelope, time: Timestamp) {
-        let Envelope { author, room, header, .. } = envelope;
+        let Envelope { author, header, .. } = envelope;
         // Of the two nodes' values of `--offline-after`, the longer applies.
         let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
         let shown_time = header.shown_time(envelope.time);
         self.members.compare_clock(author, shown_time, time);
         let announced_at = self.members.to_own_clock(author, shown_time);
         self.members.announced(author, announced_at, pulse);
-        // A member that does not number its own messages cannot read batches either.
-        let is_outdated = header.place.run == 0;
-        if is_outdated && self.outdated.len() < OUTDATED_MEMBERS && !self.outdated.contains(author) {
-            self.outdated.push(*author);
-            logs::warn!("the warren of {author} in '{room}' is too old, and may miss messages; upgrade it");
-        }
     }
 
     /// Takes the member that the full table has dropped for the latest newcomer, with its nickname.
