@@ -83,9 +83,10 @@ impl Room {
     }
 
     /// As an owner, removes a device by its name or peer ID, or all devices of a person except this node.
-    pub async fn remove_named(&self, name: impl AsRef<str>, is_forced: bool) -> Result<()> {
+    /// The last argument has no effect.
+    pub async fn remove_named(&self, name: impl AsRef<str>, _is_forced: bool) -> Result<()> {
         let peer = name.as_ref().parse().map_err(Error::invalid)?;
-        let options = RemoveOptions { is_forced, ..RemoveOptions::default() };
+        let options = RemoveOptions::default();
         self.ask(Command::Remove { room: Some(self.id()), peer, options }).await
     }
 

@@ -48,8 +48,6 @@ pub(crate) struct Device {
     pub(crate) is_online: bool,
     /// When this node last heard from the device, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
-    /// Whether the device ran a warren that is too old for private rooms when it was last connected.
-    pub(crate) is_old: bool,
     /// The device's version of warren.
     pub(crate) version: Option<String>,
     /// The number of the device's messages that no other member had, as of its latest announcement.
@@ -215,8 +213,6 @@ pub(crate) enum RosterCommand {
 /// The options of `Command::Remove`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RemoveOptions {
-    /// Whether to remove an owner even if some remaining devices are too old to follow that change.
-    pub(crate) is_forced: bool,
     /// Whether the device is a leaf whose invitation stays open.
     pub(crate) keeps_invitation: bool,
 }
@@ -311,8 +307,6 @@ pub(crate) struct Recovery {
     pub(crate) keep: Vec<PeerName>,
     /// Whether to replace the recovery code by a new one.
     pub(crate) renews_code: bool,
-    /// Whether to proceed even if some remaining devices are too old to follow the new key of the owners.
-    pub(crate) is_forced: bool,
     /// Whether to only open the room, and return the roster that would result.
     pub(crate) is_preview: bool,
 }

@@ -194,7 +194,6 @@ mod tests {
             is_local: false,
             is_online: false,
             last_seen: None,
-            is_old: false,
         };
         let (room, devices) = ("den".parse().expect("a room"), words.split(' ').map(device).collect());
         Roster {

@@ -31,7 +31,7 @@ use crate::{
 
 pub(super) const ROSTER_NAME_OPTION: Spec = option("as", "name", "").json_field("as").in_chat();
 pub(super) const FORCE: Spec =
-    switch("force", "act although some members run a warren that is too old").json_field("force").in_chat();
+    switch("force", "only a node of 0.7 needs this, if a member is too old").json_field("force").in_chat();
 pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
@@ -138,7 +138,8 @@ pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     let mut options = RemoveOptions::default();
     if features::PRIVATE.is_built {
-        options.is_forced = fields.flag("force")?;
+        // The manual shows this field, so it is still checked. It has no effect.
+        fields.flag("force")?;
         options.keeps_invitation = fields.flag("keepInvitation")?;
     }
     Ok(Command::Remove { room: fields.room()?, peer: fields.peer()?, options })
@@ -220,9 +221,9 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
         remove: names("remove")?,
         keep: names("keep")?,
         renews_code: fields.flag("newCode")?,
-        is_forced: fields.flag("force")?,
         is_preview: fields.flag("preview")?,
     };
+    fields.flag("force")?;
     // Unlike the other commands, this one has no default room.
     fields.text("room")?;
     in_room(fields, RosterCommand::Recover(recovery))
@@ -299,7 +300,6 @@ pub(super) fn entry(item: &JsonValue) -> String {
     } else {
         date_with_prefix("lastSeenMs", "last seen ").unwrap_or("not seen here".into())
     };
-    let old = if item.has("old") { ", needs an upgrade" } else { "" };
     let kind = ["once", "ephemeral"]
         .into_iter()
         .find(|kind| item.has(kind))
@@ -319,7 +319,7 @@ pub(super) fn entry(item: &JsonValue) -> String {
     if item.has("reason") {
         details += &format!("; {}", text::one_line(item.text("reason")));
     }
-    format!("  {who:<30} {:<7} {when}{old}{kind}{id}{details}", item.text("role"))
+    format!("  {who:<30} {:<7} {when}{kind}{id}{details}", item.text("role"))
 }
 
 fn label(device: &JsonValue) -> String {

@@ -173,7 +173,6 @@ fn device(device: &Device) -> String {
         .maybe("nick", device.nick.as_ref())
         .flag_if("local", device.is_local)
         .flag_if("online", device.is_online)
-        .flag_if("old", device.is_old)
         .flag_if("ephemeral", device.is_ephemeral)
         .maybe("version", device.version.as_ref())
         .maybe_number("backlog", device.backlog.map(|lines| lines as f64))

@@ -70,7 +70,7 @@ impl RoomServices {
                 continue;
             }
             let members = Vec::from_iter(devices.iter().map(|device| device.peer));
-            match self.remove_members(&room, &members, options.is_forced, origin == Origin::Remote, node) {
+            match self.remove_members(&room, &members, origin == Origin::Remote, node) {
                 Ok(answer) => self.add_room(answer, removal, node),
                 Err(refusal) => refusals.push((room, refusal)),
             }

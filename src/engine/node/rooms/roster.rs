@@ -112,8 +112,7 @@ impl RoomServices {
             return Err(no_leaf(name));
         }
         let peers = self.directory().devices_to_remove(&room, name)?;
-        let answer =
-            self.remove_members(&room, &peers, options.is_forced, client.origin == Origin::Remote, node)?;
+        let answer = self.remove_members(&room, &peers, client.origin == Origin::Remote, node)?;
         let is_change = true;
         self.answer_with_roster(answer, is_change, client.channel());
         Ok(())
@@ -122,12 +121,11 @@ impl RoomServices {
     /// Removes members from a room.
     ///
     /// A command that `is_remote`, from the web page or from a peer that controls this node, must not remove
-    /// another owner. With `is_forced`, an owner is removed even if some devices are too old to follow.
+    /// another owner.
     pub(super) fn remove_members(
         &mut self,
         room: &Room,
         peers: &[PeerId],
-        is_forced: bool,
         is_remote: bool,
         node: &mut Parts<'_>,
     ) -> Result<RosterAnswer, Refusal> {
@@ -141,7 +139,7 @@ impl RoomServices {
             devices.push(device.clone());
         }
         // The companions are the other members that have joined by the same invitation.
-        let companions = self.rooms.edit_rosters().remove_devices(room, peers, is_forced)?;
+        let companions = self.rooms.edit_rosters().remove_devices(room, peers)?;
         let effects = Box::new(self.complete_removal(before, &devices, node)?);
         let has_permissions = peers.iter().any(|peer| node.has_permissions(&Grantee::Peer(*peer)));
         self.devices(node)
@@ -260,7 +258,7 @@ impl RoomServices {
         recovery: &Recovery,
         node: &mut Parts<'_>,
     ) -> Result<RosterAnswer, Refusal> {
-        let Recovery { code, renews_code, is_forced, .. } = recovery;
+        let Recovery { code, renews_code, .. } = recovery;
         self.in_rooms(node, |rooms, cx| rooms.open_by_code(&room, code, cx))?;
         node.choices.remember_room(&room, self.rooms.membership().room_names());
         let roster = self.rooms.roster(&room)?;
@@ -274,8 +272,7 @@ impl RoomServices {
             return Err(Refusal::Itself(local));
         }
         if !recovery.is_preview {
-            let code =
-                self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
+            let code = self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code)?;
             self.on_chosen(&room, node);
             return self.devices(node).roster_after(&room, code.map_or(RosterChange::None, new_code));
         }

@@ -26,13 +26,10 @@ pub(super) struct Sighting {
     /// When the device was last seen, in seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
     last_seen: u32,
-    /// Whether the device is too old for the room. See [`Device::is_old`].
-    #[prost(bool, tag = "4")]
-    is_old: bool,
     /// The number of the device's invitation if the device is a keeper, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper_invitation: u32,
-    // Stored files may have a field 6, which is not read.
+    // Stored files may have the fields 4 and 6, which are not read.
     /// The version of warren that the device has announced last. It may be empty.
     #[prost(string, tag = "7")]
     version: String,
@@ -132,11 +129,6 @@ impl Sightings {
         entry.last_seen = seconds;
     }
 
-    /// Records whether a device is too old for the room. Returns whether it was known to be so before.
-    pub(super) fn replace_is_old(&mut self, peer: &PeerId, is_old: bool) -> bool {
-        std::mem::replace(&mut self.entry_mut(peer).is_old, is_old)
-    }
-
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.0.remove(peer);
     }
@@ -173,7 +165,6 @@ impl Sightings {
             is_local: false,
             is_online: false,
             last_seen: sighting.map(|sighting| sighting.last_seen).filter(|seen| *seen != 0),
-            is_old: sighting.is_some_and(|sighting| sighting.is_old),
         }
     }
 }

@@ -164,7 +164,7 @@ pub(crate) struct Message {
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
     /// Whether the sender, as an owner, honours the terms of invitations, such as a chosen lifetime or single
-    /// use. Every node sets it.
+    /// use. Every node sets it, because the previous release takes an owner without it for too old.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
     /// In a request, whether the caller has admissions to show. In an answer, whether it is to push them.
@@ -220,12 +220,6 @@ impl Message {
     /// only in an answer, and asks for that by a request without a digest.
     pub(super) fn offers_fork(&self) -> bool {
         self.has_fork && self.digest.is_empty()
-    }
-
-    /// Whether the sender is too old for private rooms: it knows no successions, or it `is_owner` and would
-    /// ignore the terms of invitations.
-    pub(super) fn is_outdated(&self, is_owner: bool) -> bool {
-        self.digest.is_empty() || (is_owner && !self.knows_terms)
     }
 
     pub(super) fn revision(&self) -> Revision {
@@ -397,7 +391,7 @@ impl Question {
             salt: salt.to_vec(),
             pushes_admissions: !admissions.is_empty(),
             lacks_keeper_list: access.is_some_and(Access::lacks_keeper_list),
-            // Without a digest, this node would count as too old.
+            // Without a digest, the previous release would take this node for too old.
             digest: known.last_access().map_or(vec![0], Access::digest),
             ..Message::new(known.revision().clone(), room_hash, proof.unwrap_or_default())
         };

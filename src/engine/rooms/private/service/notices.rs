@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{
-        features, logs,
+        features,
         model::{Room, invitation::secret::RoomId},
     },
     engine::rooms::private::{
@@ -209,8 +209,7 @@ impl PrivateRooms {
         self.rooms.get_mut(name)?.update(name, bundle, &self.own, report)
     }
 
-    /// Records the sender of a request or an answer as seen, if it is a member or a keeper, and warns once if
-    /// it is too old.
+    /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
     pub(super) fn record_exchange_sighting(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
@@ -221,17 +220,7 @@ impl PrivateRooms {
             access.keeper_invitation_of(&self.own.peer, peer, &message.proof)
         };
         let Some(keeper_invitation) = keeper_invitation else { return };
-        let is_old = message.is_outdated(access.is_other_owner(peer));
         known.sightings.on_exchange(peer, keeper_invitation, self.polled_at_seconds);
-        // An offer of a fork lacks the digest on purpose.
-        if !message.offers_fork() {
-            let was_old = known.sightings.replace_is_old(peer, is_old);
-            if is_old && !was_old {
-                logs::warn!(
-                    "{peer} in '{name}' runs a warren that is too old for private rooms; upgrade or remove it"
-                );
-            }
-        }
         self.has_audience_changed |= keeper_invitation != 0;
         self.file.on_activity();
     }

@@ -75,14 +75,8 @@ impl<'a> RosterEditor<'a> {
     }
 
     /// Removes devices from a room. The answer names the first of `peers`, and the companions: the other
-    /// devices that joined with the same invitations. With `is_forced`, an owner is removed even if some
-    /// devices are too old to follow.
-    pub(crate) fn remove_devices(
-        &mut self,
-        room: &Room,
-        peers: &[PeerId],
-        is_forced: bool,
-    ) -> Result<Vec<PeerId>, Refusal> {
+    /// devices that joined with the same invitations.
+    pub(crate) fn remove_devices(&mut self, room: &Room, peers: &[PeerId]) -> Result<Vec<PeerId>, Refusal> {
         let privacy = &self.membership.privacy;
         let access = privacy.private_rooms.get(room).ok_or_else(|| privacy.why_no_roster(room))?;
         let local = self.membership.local;
@@ -106,7 +100,6 @@ impl<'a> RosterEditor<'a> {
             if !self.membership.privacy.private_rooms.may_replace_owner_key(room) {
                 return Err(Refusal::IsOwner(*owner));
             }
-            check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
         }
         self.membership.privacy.private_rooms.edit(room, self.clocks.tick(), &mut |amendment| {
             for peer in peers {
@@ -195,7 +188,6 @@ impl<'a> RosterEditor<'a> {
         remove: &[PeerId],
         keep: &[PeerId],
         renews_code: bool,
-        is_forced: bool,
     ) -> Result<Option<RecoveryCode>, Refusal> {
         let roster = self.membership.roster(room, self.clocks)?;
         let is_known = |peer: &PeerId| {
@@ -209,7 +201,6 @@ impl<'a> RosterEditor<'a> {
             return Err(Refusal::NotAMember(self.membership.local));
         }
         check_none_ephemeral(&roster, keep)?;
-        check_versions(&roster, remove, is_forced)?;
         self.membership.privacy.private_rooms.recover(
             room,
             code,
@@ -238,20 +229,4 @@ fn check_none_ephemeral(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal>
         ))),
         None => Ok(()),
     }
-}
-
-/// Fails if some remaining devices are too old to follow a new key of the owners, unless the change
-/// `is_forced`.
-fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
-    let remains = |device: &&Device| !device.is_removed && !removed.contains(&device.peer);
-    let outdated_devices: Vec<_> =
-        roster.devices.iter().filter(remains).filter(|device| device.is_old).map(Device::label).collect();
-    if is_forced || outdated_devices.is_empty() {
-        return Ok(());
-    }
-    Err(Refusal::Private(format!(
-        "these devices run a warren that is too old, and could stay in a room with the removed owner: {}; \
-         upgrade or remove them first, or give --force",
-        outdated_devices.join(", ")
-    )))
 }

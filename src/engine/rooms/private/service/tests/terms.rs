@@ -85,21 +85,6 @@ fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
 }
 
 #[test]
-fn a_device_counts_as_old_until_it_has_been_upgraded() {
-    let mut family = Family::new(&[Role::Owner]);
-    let pi = family.peer(PI);
-    let old_devices = |family: &Family| -> Vec<_> {
-        let devices = family.nodes[LAPTOP].roster(&room()).expect("a member").devices;
-        devices.iter().filter(|device| device.is_old).map(|device| device.peer).collect()
-    };
-    assert!(old_devices(&family).is_empty());
-    family.nodes[LAPTOP].record_exchange_sighting(&room(), &pi, &Message::default());
-    assert_eq!(old_devices(&family), [pi]);
-    invite(&mut family, Terms::default());
-    assert!(old_devices(&family).is_empty());
-}
-
-#[test]
 fn a_member_remembers_over_a_restart_that_an_ephemeral_invitation_has_expired() {
     let mut family = Family::new(&[Role::Owner, Role::Member]);
     let secret = invite(&mut family, Terms { is_ephemeral: true, ..Terms::default() });
