@@ -209,14 +209,13 @@ test("a held page publishes nothing, and gives its fork to members and old owner
     room.sayGoodbye();
     return sent.length;
   };
-  const given = async ({ peer }, digest) => {
-    const answers = [], asked = { salt: SEED, room: hash("ask", SEED, ROOM), ...access.revision, digest, notice: EMPTY, proof: EMPTY, admissions: [] };
+  const given = async ({ peer }) => {
+    const answers = [], asked = { salt: SEED, room: hash("ask", SEED, ROOM), ...access.revision, digest: SEED, notice: EMPTY, proof: EMPTY, admissions: [] };
     await answer({ receive: async () => asked, send: (_, message) => answers.push(message) }, { peer }, [room]);
     return [answers[0].forks?.length ?? 0, Boolean(answers[0].lost)];
   };
   assert.deepEqual([speak(), reloaded(client).room.access.hold], [0, "removal"]);
-  assert.deepEqual([await given(ada, SEED), await given(ada, EMPTY)], [[1, false], [0, true]]);
-  assert.deepEqual([await given(eve, SEED), await given(eve, EMPTY)], [[0, false], [0, false]]);
+  assert.deepEqual([await given(ada), await given(eve)], [[1, false], [0, false]]);
   hear(noticeOf(first, 4, eve, [3, 2, 1]));
   assert.deepEqual([speak(), access.forks], [3, []]);
 });

@@ -85,7 +85,7 @@ export class Bodies {
       while (!upload.isTaken) {
         const giveUp = Math.min(upload.active + limits.PUBLISH_PATIENCE, began + limits.BODY_PATIENCE_MOST);
         refuseUnless(Date.now() < giveUp && room.topic, "undelivered", `'${reference.name}' is posted, but no member has taken it, `
-          + "so others get it only while this page is open; a node may be too old for attachments, or need more --keep-bytes");
+          + "so others get it only while this page is open; a node may need more --keep-bytes");
         // A silent neighbour must not delay the answers of the others.
         for (const connection of holdersIn(room).filter((connection) => !asked.has(connection))) {
           asked.add(connection);

@@ -24,7 +24,7 @@ const Message = message({
   admissions: [15, repeated(message({ peer: [1, bytes], admission: [2, Admission] }))],
 });
 
-/** Peers before 0.4 send no digest. */
+/** A page that offers a lost notice sends no digest. */
 const differ = (a, b) => a.digest.length > 0 && b.digest.length > 0 && !equal(a.digest, b.digest);
 /** Whether the sender of the first message is to get the notice of the other one. */
 const lacks = (a, b) => compareRevisions(a, b) < 0 || differ(a, b);
@@ -66,8 +66,8 @@ export async function answer(stream, connection, rooms) {
   const room = rooms.find(({ access }) => access && equal(asked.room, hash("ask", asked.salt, access.secret.room)));
   if (!room) return;
   const { access } = room, { peer } = connection, own = standing(access, peer);
-  // An owner takes no forks if it is older than 0.4, or does not list this page.
-  const lost = access.member(peer)?.isOwner && (!asked.digest.length || !access.isListed) && access.lost;
+  // An owner takes no forks if it does not list this page.
+  const lost = access.member(peer)?.isOwner && !access.isListed && access.lost;
   stream.send(Message, {
     room: hash("answer", asked.salt, access.secret.room),
     ...own,
