@@ -21,11 +21,7 @@ pub(super) fn for_new_invitation(IssuedInvitation { role, terms, .. }: &IssuedIn
         notes.push(EPHEMERAL.into());
     }
     if terms.need_owner() {
-        notes.push(format!(
-            "an owner has to be online to admit the new {}; this invitation needs warren 0.7 or later at the \
-             guest and the owners",
-            role.word()
-        ));
+        notes.push(format!("an owner has to be online to admit the new {}", role.word()));
     }
     notes
 }

@@ -123,7 +123,7 @@ pub(crate) enum Presence {
 pub(crate) enum Announced {
     #[default]
     Nothing,
-    /// The device's warren is older than 0.6, or was built without `exec`.
+    /// The device's warren was built without `exec`.
     NoProfile,
     Profile(Profile),
 }

@@ -113,7 +113,7 @@ fn an_invitation_for_one_device_says_what_it_needs() {
     for terms in ["--private --once", "--owner --once", "--as ada/phone"] {
         let ended = run(&pi, &format!("invite {terms} family"));
         assert!(
-            ended.stdout.contains("needs-warren-0-7") && ended.stderr.contains("warren 0.7"),
+            ended.stdout.contains("needs-warren-0-7") && ended.stderr.contains("an owner has to be online"),
             "{ended:?}"
         );
     }

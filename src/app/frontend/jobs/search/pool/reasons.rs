@@ -119,7 +119,7 @@ impl Pool {
                 "runs no jobs for this node; it needs 'warren allow ... exec', and with --no-runner a runner"
             }
             (State::Failed(Reason::Denied), _) => {
-                "runs no jobs for this node; it needs the full build of warren 0.6, 'warren allow ... exec', \
+                "runs no jobs for this node; it needs the full build of warren, 'warren allow ... exec', \
                  and with --no-runner a runner; or this node's invitation was revoked"
             }
             (State::Failed(Reason::Expired), _) => "refuses this node, whose permission there has expired",
