@@ -1,4 +1,4 @@
-//! `warren ping` in a shell, in JSON and in the chat. `tests/simulated/seeing.rs` has relays and slow links.
+//! `warren ping` in a shell, in JSON and in the chat. `tests/scenes/seeing.rs` has relays and slow links.
 
 use libp2p::PeerId;
 use rustix::process::Signal;
