@@ -9,6 +9,8 @@ cd "$(dirname -- "${BASH_SOURCE[0]}")/.."
 cache=${WARREN_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/warren}
 target=$cache/target
 export WARREN_CACHE=$cache CARGO_TARGET_DIR=$target CARGO_TERM_COLOR=never
+# Many tests wait for nodes that they have started, so there may be more of them than cores.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(nproc)))}
 mkdir -p "$cache"
 
 # What the function of each step gets as its arguments.
@@ -82,6 +84,12 @@ choose_steps() {
         exit 2
     done
     if [ $# = 0 ]; then chosen=("${ALL[@]}"); else chosen=("$@"); fi
+}
+
+# chose_only NAME...: whether `chosen` has no other step.
+chose_only() {
+    local name
+    for name in "${chosen[@]}"; do [[ " $* " == *" $name "* ]] || return 1; done
 }
 
 # steps NAME...: runs each function as a step, and ends with a table of them, slowest first. A step that fails does not
@@ -193,6 +201,16 @@ with_older() {
         skipped*) echo "$older" ;;
         *) "$@" --older "$older" ;;
     esac
+}
+
+# ignored_tests OPTION...: runs tests that are ignored because they need root or a program, and that fail without it.
+# Left out are those that another test starts in a process of its own, and those that `.ci/nightly` runs.
+ignored_tests() {
+    if [ "$(id -u)" != 0 ]; then
+        skip "tests that are ignored: most of them need root"
+        return
+    fi
+    cargo test --locked --workspace --tests --no-fail-fast -- --skip child --skip gateways:: "$@"
 }
 
 # check_features FEATURE...: clippy for a build that has only that feature, in which a forgotten gate shows.

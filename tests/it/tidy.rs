@@ -343,13 +343,13 @@ fn no_test_passes_because_it_cannot_run() {
     }
 }
 
-/// `.ci/run` includes ignored tests, and leaves out by name those that are slow or that another test starts.
+/// `.ci/run` runs ignored tests, and leaves out by name those that are slow or that another test starts.
 #[test]
 fn ci_runs_exactly_the_tests_that_are_not_ignored_or_need_something() {
-    let script = read(".ci/run");
+    let script = read(".ci/run") + &read(".ci/steps.sh");
     let left_out: Vec<&str> =
-        script.split("--skip ").skip(1).filter_map(|rest| rest.split([' ', ')', '\n']).next()).collect();
-    assert!(script.contains("--include-ignored"));
+        script.split("--skip ").skip(1).filter_map(|rest| rest.split([' ', ';', '\n']).next()).collect();
+    assert!(script.contains("ignored_tests --ignored"));
     for Test { path, name, ignored, .. } in tests() {
         let full_name = path.trim_end_matches(".rs").replace('/', "::") + "::" + &name;
         let is_left_out = left_out.iter().any(|word| full_name.contains(word));

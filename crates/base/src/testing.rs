@@ -23,6 +23,14 @@ use libp2p::{
     yamux,
 };
 
+/// Returns the number of seeds or items for a test that costs much processor time: `quick`, or `thorough` if
+/// `WARREN_THOROUGH` is set, as in `.ci/gate`.
+///
+/// Both numbers must exceed the bounds that the test is about.
+pub fn effort<T>(quick: T, thorough: T) -> T {
+    if env::var_os("WARREN_THOROUGH").is_some() { thorough } else { quick }
+}
+
 pub fn addr(text: &str) -> Multiaddr {
     text.parse().expect("a multiaddr")
 }
