@@ -7,7 +7,7 @@ use std::{
     sync::LazyLock,
 };
 
-use crate::tidy::{blank, read};
+use crate::tidy::{blank, end_of_word, read};
 
 /// The folders of `src/`, from the top. A module imports from its own folder, without a circle, and from those below.
 const LAYERS: [&str; 6] = ["internal", "app", "embed", "engine", "net", "base"];
@@ -71,6 +71,15 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
     files
 });
 
+static LIBRARY: LazyLock<Library<'_>> = LazyLock::new(|| Library::new(FILES.iter()));
+
+/// The faults of the library's imports, and the arrows that the other imports make.
+static CHECKED: LazyLock<(Vec<String>, Arrows<'_>)> = LazyLock::new(|| {
+    let mut arrows = Arrows::new();
+    let faults = LIBRARY.faults(&LIBRARY.imports, &mut arrows);
+    (faults, arrows)
+});
+
 #[derive(Default)]
 struct Library<'a> {
     modules: BTreeSet<&'a [String]>,
@@ -81,9 +90,8 @@ struct Library<'a> {
 
 #[test]
 fn dependencies_point_down() {
-    let library = Library::new(FILES.iter());
-    assert!(library.modules.len() > 300 && library.imports.len() > 2000, "this test has lost its way");
-    let faults = library.faults();
+    assert!(LIBRARY.modules.len() > 300 && LIBRARY.imports.len() > 2000, "this test has lost its way");
+    let (faults, _) = &*CHECKED;
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
@@ -172,9 +180,10 @@ fn a_subsystem_gets_its_own_settings() {
 /// The first fault that a line at the top of a file adds.
 fn first_fault(path: &str, line: &str) -> String {
     let original = FILES.iter().find(|file| file.path == path).expect("a file of the library");
-    let changed = File::parse(path, original.module.clone(), &format!("{line}\n{}", read(path)));
-    let library = Library::new(FILES.iter().map(|file| if file.path == path { &changed } else { file }));
-    library.faults().into_iter().find(|fault| fault.contains(&format!("{path}:1 "))).unwrap_or_default()
+    let added = File::parse(path, original.module.clone(), line);
+    let (_, arrows) = &*CHECKED;
+    let faults = LIBRARY.faults(&Vec::from_iter(&added.imports), &mut arrows.clone());
+    faults.into_iter().find(|fault| fault.contains(&format!("{path}:1 "))).unwrap_or_default()
 }
 
 impl File {
@@ -190,9 +199,9 @@ impl File {
     fn add_imports(&mut self, code: &str) {
         let tokens = tokens(code);
         let mut at = 0;
-        while let Some((word, line)) = tokens.get(at).copied() {
-            let before = |count: usize| tokens[at.saturating_sub(count)..at].iter().map(|(word, _)| *word);
-            let is_use = before(1).eq(["use"]);
+        while at < tokens.len() {
+            let (word, line) = tokens[at];
+            let is_use = at > 0 && tokens[at - 1].0 == "use";
             if !is_use && !matches!(word, "crate" | "super") {
                 at += 1;
                 continue;
@@ -245,16 +254,16 @@ impl<'a> Library<'a> {
         target
     }
 
-    fn faults(&self) -> Vec<String> {
+    /// Adds the arrows of some imports to `arrows`, and returns the faults that those imports have or cause.
+    fn faults(&self, imports: &[&'a Import], arrows: &mut Arrows<'a>) -> Vec<String> {
         let unplaced = self
             .modules
             .iter()
             .filter(|module| module.len() == 1 && layer(module).is_none() && !is_in_crates(module));
         let mut faults: Vec<String> =
             unplaced.map(|module| format!("move the module {} into one of {LAYERS:?}", module[0])).collect();
-        // Between two modules of one folder, with the first import that makes each.
-        let mut arrows = Arrows::new();
-        for import in self.imports.iter().filter(|import| !import.module.is_empty()) {
+        let mut starts = BTreeSet::new();
+        for import in imports.iter().filter(|import| !import.module.is_empty()) {
             let (from, target) = (&import.module, self.target_of(import));
             let (to, told) =
                 (self.module_of(target), format!("{} imports {}", import.place, target.join("::")));
@@ -264,9 +273,10 @@ impl<'a> Library<'a> {
                 faults.push(format!("{told}{why}"));
             } else if let Some(depth) = depth {
                 arrows.entry(&from[..=depth]).or_default().entry(&to[..=depth]).or_insert(told);
+                starts.insert(&from[..=depth]);
             }
         }
-        let circles = arrows.keys().filter_map(|start| circle(&arrows, start));
+        let circles = starts.into_iter().filter_map(|start| circle(arrows, start));
         faults.extend(circles.map(|imports| format!("a circle:{imports}")));
         faults
     }
@@ -308,6 +318,7 @@ fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
     }
 }
 
+/// The dependencies between two modules of one folder, with the first import that makes each.
 type Arrows<'a> = BTreeMap<&'a [String], BTreeMap<&'a [String], String>>;
 
 /// The imports on the shortest way from a module back to itself, one a line.
@@ -333,7 +344,7 @@ fn children(file: &str, source: &str, code: &str) -> Vec<(String, String)> {
     let (lines, dir) = (source.lines().collect::<Vec<_>>(), file.rsplit_once('/').expect("in src").0);
     let own_dir = if file.ends_with("src/lib.rs") { dir } else { file.trim_end_matches(".rs") };
     let mut children = Vec::new();
-    for (at, line) in code.lines().enumerate() {
+    for (at, line) in code.lines().enumerate().filter(|(_, line)| line.contains("mod ")) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [.., "mod", name] = words[..] else { continue };
         let Some(name) = name.strip_suffix(';') else { continue };
@@ -352,15 +363,24 @@ fn children(file: &str, source: &str, code: &str) -> Vec<(String, String)> {
 
 /// The words and signs of some code, each with its line. `::` is one sign.
 fn tokens(code: &str) -> Vec<(&str, usize)> {
+    let bytes = code.as_bytes();
     let mut tokens = Vec::new();
-    for (line, number) in code.lines().zip(1..) {
-        let mut rest = line.trim_start();
-        while let Some(first) = rest.chars().next() {
-            let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
-            let (token, after) =
-                rest.split_at(if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) });
-            tokens.push((token, number));
-            rest = after.trim_start();
+    let mut line = 1;
+    let mut at = 0;
+    while at < bytes.len() {
+        let start = at;
+        at += 1;
+        match bytes[start] {
+            b'\n' => line += 1,
+            b' ' | b'\t' | b'\r' => {}
+            b':' if bytes.get(at) == Some(&b':') => {
+                at += 1;
+                tokens.push(("::", line));
+            }
+            _ => {
+                at = at.max(end_of_word(bytes, start));
+                tokens.push((&code[start..at], line));
+            }
         }
     }
     tokens

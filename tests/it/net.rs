@@ -32,6 +32,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 /// Between two looks at something that cannot be waited for.
 pub(crate) const LOOK: Duration = Duration::from_millis(20);
 
+/// The longest pause of [`until`].
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
 /// Where nodes of tests listen: nobody else can reach them.
 pub(crate) const LOOPBACK: &str = "/ip4/127.0.0.1/tcp/0";
 
@@ -308,14 +311,17 @@ impl Drop for Program {
 }
 
 /// Looks again and again until there is something.
+///
+/// The pauses grow to a tenth of the time waited so far, since a look may cost as much as the start of a program.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let start = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "in vain: {what}");
-        thread::sleep(LOOK);
+        let waited = start.elapsed();
+        assert!(waited < PATIENCE, "in vain: {what}");
+        thread::sleep((waited / 10).clamp(LOOK, LONGEST_PAUSE));
     }
 }
 

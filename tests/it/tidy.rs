@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs, iter,
     path::Path,
     process::Command,
     sync::LazyLock,
@@ -184,7 +184,11 @@ fn functions_stay_short() {
 fn every_limit_has_a_reason_and_is_used() {
     let code: String = sources(&PRODUCT).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
-    words(&code).for_each(|word| *uses.entry(word).or_default() += 1);
+    for word in words(&code) {
+        if word.as_bytes()[0].is_ascii_uppercase() {
+            *uses.entry(word).or_default() += 1;
+        }
+    }
     let mut bounds = 0;
     for (path, _) in sources(&PRODUCT) {
         if is_for_tests(&path) {
@@ -365,6 +369,7 @@ fn a_function_is_counted_from_its_name_to_its_end() {
         "fn a(x: &str) -> bool {\n  x == \"}\" // }\n}\n/* fn no() {\n*/ fn b<'a>() {\n  '{'; r#\"}\"}\"#\n\n}",
     );
     assert_eq!(functions(&code), [("a".to_owned(), 3), ("b".to_owned(), 4)]);
+    assert_eq!(functions(&blank("fn a() {\n  ['ü','}']; \"ü}\" // ü}\n}")), [("a".to_owned(), 3)]);
     assert_eq!(functions("fn a() -> [u8; 3] {\n}"), [("a".to_owned(), 2)]);
     assert_eq!(functions("fn a(B { c, .. }: B) {\n  d(|| {\n  })\n}"), [("a".to_owned(), 4)]);
     assert_eq!(functions("trait T { fn a(&self); fn b(&self) {\n} }"), [("b".to_owned(), 2)]);
@@ -488,57 +493,59 @@ fn read_sources() -> Vec<(String, String)> {
 }
 
 /// The code with comments and literals blanked out, line by line where it was.
+///
+/// This and the other scanners index bytes, which is many times as fast as an iterator in a development build.
 pub(crate) fn blank(source: &str) -> String {
-    let chars: Vec<char> = source.chars().collect();
-    let mut code = String::with_capacity(source.len());
+    let mut code = source.as_bytes().to_vec();
+    let bytes = &mut code[..];
     let mut i = 0;
-    while i < chars.len() {
-        let end = if matches!(chars[i], '/' | 'r' | '"' | '\'') { skip(&chars, i) } else { i };
+    while i < source.len() {
+        let end = if matches!(bytes[i], b'/' | b'r' | b'"' | b'\'') { skip(source, i) } else { i };
         if end == i {
-            code.push(chars[i]);
             i += 1;
-        } else {
-            code.extend(chars[i..end].iter().map(|c| if *c == '\n' { '\n' } else { ' ' }));
-            i = end;
+        }
+        while i < end {
+            if bytes[i] != b'\n' {
+                bytes[i] = b' ';
+            }
+            i += 1;
         }
     }
-    code
+    String::from_utf8(code).expect("only whole characters are blanked")
 }
 
 /// Where the comment or literal that begins at `i` ends; `i` if none does.
-fn skip(chars: &[char], i: usize) -> usize {
-    let at = |i: usize| chars.get(i).copied().unwrap_or('\0');
-    let find = |from: usize, end: &str| {
-        let end: Vec<char> = end.chars().collect();
-        (from..chars.len()).find(|i| chars[*i..].starts_with(&end)).map_or(chars.len(), |i| i + end.len())
-    };
-    let is_inside_a_word = i > 0 && (at(i - 1).is_alphanumeric() || at(i - 1) == '_');
+fn skip(source: &str, i: usize) -> usize {
+    let bytes = source.as_bytes();
+    let at = |i: usize| if i < bytes.len() { bytes[i] } else { 0 };
+    let find =
+        |from: usize, end: &str| source[from..].find(end).map_or(source.len(), |i| from + i + end.len());
     match (at(i), at(i + 1)) {
-        ('/', '/') => (i..chars.len()).find(|i| chars[*i] == '\n').unwrap_or(chars.len()),
-        ('/', '*') => find(i + 2, "*/"),
-        ('r', '"' | '#') if !is_inside_a_word || at(i - 1) == 'b' => {
-            let hashes = (i + 1..).take_while(|i| at(*i) == '#').count();
+        (b'/', b'/') => source[i..].find('\n').map_or(source.len(), |length| i + length),
+        (b'/', b'*') => find(i + 2, "*/"),
+        (b'r', b'"' | b'#') if i == 0 || !is_in_word(at(i - 1)) || at(i - 1) == b'b' => {
+            let hashes = (i + 1..).take_while(|i| at(*i) == b'#').count();
             match at(i + 1 + hashes) {
-                '"' => find(i + 2 + hashes, &format!("\"{}", "#".repeat(hashes))),
+                b'"' => find(i + 2 + hashes, &format!("\"{}", "#".repeat(hashes))),
                 // A raw identifier.
                 _ => i,
             }
         }
-        ('"', _) => end_of_quoted(chars, i),
+        (b'"', _) => end_of_quoted(bytes, i),
         // A character; otherwise the name of a lifetime.
-        ('\'', '\\') => end_of_quoted(chars, i),
-        ('\'', _) if at(i + 2) == '\'' => i + 3,
+        (b'\'', b'\\' | 0x80..) => end_of_quoted(bytes, i),
+        (b'\'', _) if at(i + 2) == b'\'' => i + 3,
         _ => i,
     }
 }
 
 /// Behind the quote that closes the one at `i`.
-fn end_of_quoted(chars: &[char], i: usize) -> usize {
+fn end_of_quoted(bytes: &[u8], i: usize) -> usize {
     let mut end = i + 1;
-    while end < chars.len() && chars[end] != chars[i] {
-        end += if chars[end] == '\\' { 2 } else { 1 };
+    while end < bytes.len() && bytes[end] != bytes[i] {
+        end += if bytes[end] == b'\\' { 2 } else { 1 };
     }
-    (end + 1).min(chars.len())
+    (end + 1).min(bytes.len())
 }
 
 /// The functions of some blanked code with their lines; those inside of others are counted with both.
@@ -551,20 +558,20 @@ fn functions(code: &str) -> Vec<(String, usize)> {
             continue;
         }
         let (mut depth, mut brackets, mut lines) = (0, 0, 1);
-        for c in code[at..].chars() {
-            match c {
-                '[' | '(' => brackets += 1,
-                ']' | ')' => brackets -= 1,
+        for byte in &code.as_bytes()[at..] {
+            match byte {
+                b'[' | b'(' => brackets += 1,
+                b']' | b')' => brackets -= 1,
                 // A pattern among the parameters, or a constant in the type of an array.
-                '{' | '}' if brackets > 0 => {}
-                '{' => depth += 1,
-                '}' if depth == 1 => {
+                b'{' | b'}' if brackets > 0 => {}
+                b'{' => depth += 1,
+                b'}' if depth == 1 => {
                     functions.push((name.to_owned(), lines));
                     break;
                 }
-                '}' => depth -= 1,
-                ';' if depth == 0 && brackets == 0 => break,
-                '\n' => lines += 1,
+                b'}' => depth -= 1,
+                b';' if depth == 0 && brackets == 0 => break,
+                b'\n' => lines += 1,
                 _ => {}
             }
         }
@@ -573,5 +580,27 @@ fn functions(code: &str) -> Vec<(String, usize)> {
 }
 
 fn words(code: &str) -> impl Iterator<Item = &str> {
-    code.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+    let bytes = code.as_bytes();
+    let mut at = 0;
+    iter::from_fn(move || {
+        while at < bytes.len() && !is_in_word(bytes[at]) {
+            at += 1;
+        }
+        let start = at;
+        at = end_of_word(bytes, start);
+        if at > start { Some(&code[start..at]) } else { None }
+    })
+}
+
+/// Where the word that begins at `i` ends; `i` if none does.
+pub(crate) fn end_of_word(bytes: &[u8], mut i: usize) -> usize {
+    while i < bytes.len() && is_in_word(bytes[i]) {
+        i += 1;
+    }
+    i
+}
+
+/// Outside of comments and literals, only names have characters beyond ASCII.
+fn is_in_word(byte: u8) -> bool {
+    matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | 0x80..)
 }
