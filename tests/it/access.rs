@@ -2,6 +2,8 @@
 
 use std::{fs, sync::Arc};
 
+use warren_base::testing::effort;
+
 use crate::net::{Dir, LOOPBACK, Node, Program, until};
 
 fn texts(node: &mut Node) -> Vec<String> {
@@ -67,26 +69,27 @@ fn only_allowed_and_named_peers_connect() {
 
 #[test]
 fn an_author_that_sends_too_much_is_slowed_down() {
-    const COUNT: usize = 300;
+    // The burst is 10 messages.
+    let count: usize = effort(100, 300);
     let mut middle = Node::start("middle", &[]);
     let mut eve = Node::beside(&middle, "eve", &[]);
     let mut ada = Node::beside(&middle, "ada", &["--author-rate", "1"]);
     let mut bob = Node::beside(&ada, "bob", &[]);
     middle.until_mesh(2);
     ada.until_mesh(2);
-    for n in 0..COUNT {
+    for n in 0..count {
         eve.say(&format!("line {n}"));
     }
-    middle.hear(&format!("line {}", COUNT - 1));
+    middle.hear(&format!("line {}", count - 1));
     middle.say("the end");
     bob.hear("the end");
     ada.hear("the end");
-    assert_eq!(middle.stat("delivered"), COUNT as f64);
+    assert_eq!(middle.stat("delivered"), count as f64);
     // It has a burst, and one more each second.
     let shown = texts(&mut ada);
-    assert!((2..COUNT / 2).contains(&shown.len()) && shown[0] == "line 0", "{shown:?}");
+    assert!((2..count / 2).contains(&shown.len()) && shown[0] == "line 0", "{shown:?}");
     assert_eq!(ada.stat("delivered"), shown.len() as f64);
-    assert!(ada.stat("ignored") > (COUNT / 2) as f64);
+    assert!(ada.stat("ignored") > (count / 2) as f64);
     assert_eq!(texts(&mut bob), shown, "nothing else was forwarded");
     assert!((1..3).contains(&ada.program.log().matches("above --author-rate").count()));
 
@@ -94,7 +97,7 @@ fn an_author_that_sends_too_much_is_slowed_down() {
     let mut late = Node::beside(&middle, "late", &["--author-rate", "1"]);
     late.hear("the end");
     let shown = texts(&mut late);
-    assert!((2..COUNT / 2).contains(&shown.len()), "{shown:?}");
+    assert!((2..count / 2).contains(&shown.len()), "{shown:?}");
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use warren_sim::in_virtual_time;
+
 use crate::net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, object, until};
 
 /// The publisher knows the reader by its name.
@@ -121,22 +123,25 @@ fn commands_that_are_written_together_share_envelopes_and_are_answered_one_by_on
 
 #[test]
 fn a_chat_in_a_pipe_shares_envelopes_and_a_terminal_shows_each_line() {
-    let (mut bob, dirs) = (Node::called("bob", &[]), [Dir::new(), Dir::new()]);
-    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--bootstrap", &bob.addr.clone(), "--nick"];
-    let mut eve = Program::start("eve", &dirs[0], &[&words[..], &["eve"]].concat());
-    bob.until_mesh(1);
-    let mut ada = Program::start(
-        "ada",
-        &dirs[1],
-        &[&words[..], &["ada", "--piped-commands", "--batch-texts", "lobby"]].concat(),
-    );
-    ada.line_with("bob (");
-    bob.until_mesh(2);
-    ada.write(lines(0..100) + "/me ends\n");
-    for line in lines(0..100).lines().chain(["ends"]) {
-        assert!(eve.line_with("[lobby]").ends_with(&format!(" {line}")), "{line}");
-    }
-    assert!(envelopes(&mut bob,) < 10);
+    in_virtual_time(|| {
+        let (mut bob, dirs) = (Node::called("bob", &[]), [Dir::new(), Dir::new()]);
+        let words =
+            ["run", "--listen", LOOPBACK, "--no-discovery", "--bootstrap", &bob.addr.clone(), "--nick"];
+        let mut eve = Program::start("eve", &dirs[0], &[&words[..], &["eve"]].concat());
+        bob.until_mesh(1);
+        let mut ada = Program::start(
+            "ada",
+            &dirs[1],
+            &[&words[..], &["ada", "--piped-commands", "--batch-texts", "lobby"]].concat(),
+        );
+        ada.line_with("bob (");
+        bob.until_mesh(2);
+        ada.write(lines(0..100) + "/me ends\n");
+        for line in lines(0..100).lines().chain(["ends"]) {
+            assert!(eve.line_with("[lobby]").ends_with(&format!(" {line}")), "{line}");
+        }
+        assert!(envelopes(&mut bob,) < 10);
+    });
 }
 
 #[test]

@@ -47,7 +47,13 @@ fn lost(node: &Node, reason: &str) -> u32 {
 
 /// A text in which no piece is like another.
 fn text(word: &str, bytes: usize) -> String {
-    let mut text: String = (0..bytes / word.len()).map(|number| format!("{word}{number}")).collect();
+    let mut text = String::new();
+    let mut number = 0;
+    while text.len() < bytes {
+        text += word;
+        text += &number.to_string();
+        number += 1;
+    }
     text.truncate(bytes);
     text
 }

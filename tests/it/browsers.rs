@@ -1,7 +1,7 @@
 //! The doors for browsers, and their misuse. `tests/system/interop/js --browsers` has js-libp2p and a real browser.
 
 use std::{
-    io::{Read, Write},
+    io::{self, ErrorKind, Read, Write},
     net::{TcpListener, TcpStream},
     sync::Arc,
     task::{Context, Waker},
@@ -21,7 +21,9 @@ use warren::{
     internal::limits,
     transport::{self, TransportSet},
 };
+use warren_base::testing::effort;
 use warren_lab::process::{peak_kb, reset_peak, usage};
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::stop,
@@ -67,7 +69,7 @@ fn take(stream: &mut TcpStream, count: usize) -> Vec<u8> {
 fn rest(mut stream: TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
     if let Err(e) = stream.read_to_end(&mut bytes) {
-        assert_eq!(e.kind(), std::io::ErrorKind::ConnectionReset, "the connection does not end");
+        assert_eq!(e.kind(), ErrorKind::ConnectionReset, "the connection does not end");
     }
     bytes
 }
@@ -155,21 +157,50 @@ fn bad_frames_and_endless_headers_end_with_a_reason() {
     }
 }
 
-#[test]
-fn a_thousand_half_handshakes_end_and_cost_little() {
+/// Opens connections that fall silent, in turn within their request and after it.
+fn half_handshakes(node: &Node, count: usize) -> Vec<TcpStream> {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("allowed");
+    let halves = [format!("{REQUEST}X: {}", "y".repeat(7000)), format!("{REQUEST}\r\n")];
+    (0..count).map(|n| send(port(node), &halves[n % 2])).collect()
+}
+
+/// Discards what the node has sent, and returns whether more can follow.
+fn is_open(mut stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).expect("a flag");
+    match io::copy(&mut stream, &mut io::sink()) {
+        Ok(_) => false,
+        Err(e) => e.kind() == ErrorKind::WouldBlock,
+    }
+}
+
+#[test]
+fn a_thousand_half_handshakes_cost_little() {
     let mut node = Node::start("node", &[]);
     let pid = node.program.pid();
     reset_peak(pid).expect("it runs");
     let idle = usage(pid).expect("it runs").rss_kb;
-    let halves = [format!("{REQUEST}X: {}", "y".repeat(7000)), format!("{REQUEST}\r\n")];
-    let streams: Vec<_> = (0..1000).map(|n| send(port(&node), &halves[n % 2])).collect();
-    streams.into_iter().for_each(|stream| drop(rest(stream)));
+    let mut streams = half_handshakes(&node, 1000);
+    until("the end of all that exceed the limit", || {
+        streams.retain(is_open);
+        (streams.len() <= limits::PENDING_INBOUND as usize).then_some(())
+    });
+    node.done("whoami", &[]);
     let grown = peak_kb(pid).expect("it runs").saturating_sub(idle);
     println!("grown by {grown} kB");
     assert!(grown < 12 * 1024);
-    Node::start("late", &["--bootstrap", &browsers(&mut node)[0]]).meets(&node);
+}
+
+#[test]
+fn half_handshakes_end() {
+    in_virtual_time(|| {
+        let mut node = Node::start("node", &[]);
+        // More than the 32 handshakes at a time, and the burst of 128.
+        for stream in half_handshakes(&node, effort(160, 1000)) {
+            rest(stream);
+        }
+        Node::start("late", &["--bootstrap", &browsers(&mut node)[0]]).meets(&node);
+    });
 }
 
 #[test]
@@ -186,7 +217,8 @@ fn connections_by_websocket_count_against_the_limit_of_all() {
         let _ = muxer.poll_unpin(&mut Context::from_waker(Waker::noop()));
         Some(muxer)
     };
-    let _held: Vec<_> = (0..1000).map(dial).collect();
+    // More than the 100 connections with the 32 that may be closing, and than the burst of 128 handshakes.
+    let _held: Vec<_> = (0..effort(160, 1000)).map(dial).collect();
     until("a full node", || {
         (10..=limits::CONNECTIONS).contains(&(node.stat("connections") as u32)).then_some(())
     });

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, io::Write, thread};
 
 use warren::internal::limits;
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -89,26 +90,32 @@ fn a_line_of_three_delivers_exactly_once() {
     assert_eq!(right.peers(), [middle.peer.clone()], "still a line");
 }
 
+/// Returns the number and the width of the messages of a flood. They exceed the 256 KiB of a publisher's queue and
+/// the 256 KiB of the transport's window together, and the 256 IDs that are remembered for a peer.
+fn flood_size() -> (usize, usize) {
+    effort((600, 900), (10_000, 128))
+}
+
 #[test]
-fn ten_thousand_messages_arrive_in_order_with_a_publisher_that_does_not_wait() {
-    const COUNT: usize = 10_000;
+fn many_messages_arrive_in_order_with_a_publisher_that_does_not_wait() {
+    let (count, width) = flood_size();
     let (mut ada, mut bob) = pair();
-    let text = |n: usize| format!("{n:0128}");
+    let text = move |n: usize| format!("{n:0width$}");
 
     let mut input = ada.program.take_input();
     let publisher = thread::spawn(move || {
-        for n in 0..COUNT {
+        for n in 0..count {
             let command = object(&[("cmd", "send"), ("text", &text(n)), ("id", &n.to_string())]);
             input.write_all(command.as_bytes()).expect("the node reads on");
         }
         input
     });
-    for n in 0..COUNT {
+    for n in 0..count {
         let heard = bob.wait("a message", |event| event.text("event") == "message");
         assert_eq!(heard.text("text"), text(n));
     }
     let _input = publisher.join().expect("no panics");
-    for n in 0..COUNT {
+    for n in 0..count {
         let reply = ada.wait("a reply", |event| event.has("id"));
         assert_eq!((reply.text("event"), reply.text("id")), ("ok", n.to_string().as_str()), "{reply:?}");
     }
@@ -117,7 +124,7 @@ fn ten_thousand_messages_arrive_in_order_with_a_publisher_that_does_not_wait() {
     for counter in ["duplicate", "stale", "forged", "malformed", "oversized", "dropped"] {
         assert_eq!(bob.stat(counter), 0.0, "{counter}");
     }
-    assert_eq!(bob.stat("delivered"), COUNT as f64);
+    assert_eq!(bob.stat("delivered"), count as f64);
 }
 
 #[test]
@@ -237,23 +244,23 @@ fn plain_nodes_exchange_bare_text() {
 }
 
 #[test]
-fn ten_thousand_plain_messages_arrive() {
-    const COUNT: usize = 10_000;
+fn many_plain_messages_arrive() {
+    let (count, width) = flood_size();
     let mut ada = Node::start("ada", &["--plain"]);
     let mut bob = Node::beside(&ada, "bob", &["--plain"]);
     ada.meets(&bob);
     bob.meets(&ada);
     let mut input = ada.program.take_input();
     let publisher = thread::spawn(move || {
-        for n in 0..COUNT {
-            input.write_all(format!("send {n:0128}\n").as_bytes()).expect("the node reads on");
+        for n in 0..count {
+            input.write_all(format!("send {n:0width$}\n").as_bytes()).expect("the node reads on");
         }
         input
     });
-    let heard: BTreeSet<String> = (0..COUNT)
+    let heard: BTreeSet<String> = (0..count)
         .map(|_| bob.wait("a message", |event| event.text("event") == "message").text("text").to_owned())
         .collect();
-    assert_eq!(heard.len(), COUNT, "each once");
+    assert_eq!(heard.len(), count, "each once");
     let _input = publisher.join().expect("no panics");
 }
 
@@ -272,15 +279,27 @@ fn a_plain_node_and_one_with_envelopes_ignore_each_other() {
     assert!(plain.other_messages().is_empty());
 }
 
+#[test]
+fn a_slow_reader_blocks_no_peer() {
+    // Several times as many as fit into the pipe.
+    pass_a_slow_reader(30);
+}
+
+#[test]
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_slow_reader_reads_on_in_the_history_and_blocks_no_peer() {
+    // As many as are kept for a slow reader, and what fits into pipes, and then some.
+    pass_a_slow_reader(limits::EVENT_BYTES / limits::TEXT_BYTES + 60);
+}
+
+/// Sends `count` of the longest messages through a node, whose reader gets all of them afterwards.
+///
 /// ```text
 ///   left ── middle (nobody reads its output) ── right
 /// ```
-#[test]
-fn a_slow_reader_reads_on_in_the_history_and_blocks_no_peer() {
+fn pass_a_slow_reader(count: usize) {
     let (mut left, mut middle, mut right) = line();
     let text = |n: usize| format!("{n:0width$}", width = limits::TEXT_BYTES);
-    // As many as are kept for a slow reader, and what fits into pipes, and then some.
-    let count = limits::EVENT_BYTES / limits::TEXT_BYTES + 60;
     middle.program.pause(true);
     for n in 0..count {
         left.say(&text(n));

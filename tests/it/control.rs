@@ -15,6 +15,7 @@ use std::{
 
 use rustix::process::Signal;
 use warren::internal::limits;
+use warren_base::testing::effort;
 use warren_lab::running::Running;
 use warren_sim::in_virtual_time;
 
@@ -281,7 +282,8 @@ fn start_ctl(name: &str, path: &str, words: &[&str]) -> Ctl {
 
 #[test]
 fn ctl_carries_lines_from_pipe_to_pipe_in_order() {
-    const COUNT: usize = 3000;
+    // More than the 256 IDs that are remembered for a peer.
+    let count = effort(300, 3000);
     let (ada, from) = steered("ada", &[]);
     let (bob, to) = steered("bob", &["--bootstrap", &ada.addr]);
     let mut listener = start_ctl("listen", &to, &["listen", "--room", "lobby"]);
@@ -294,13 +296,13 @@ fn ctl_carries_lines_from_pipe_to_pipe_in_order() {
     let mut sender = start_ctl("send", &from, &["send"]);
     let mut input = sender.take_input();
     let writer = std::thread::spawn(move || {
-        for n in 0..COUNT {
+        for n in 0..count {
             writeln!(input, "line {n} \"ü\"\r\n").expect("it reads");
         }
     });
     assert_eq!(sender.ends_within(4 * PATIENCE), Some(0), "{}", sender.log());
     writer.join().expect("no panic");
-    for n in 0..COUNT {
+    for n in 0..count {
         let line = loop {
             match listener.next_line() {
                 Some(line) if line == "probe" => {}
@@ -410,7 +412,7 @@ fn a_client_that_does_not_read_blocks_no_other() {
     while (&asker).write(&b"{\"cmd\":\"rooms\"}\n".repeat(100)).is_ok() {}
     // More than its queue and the socket's buffers hold together.
     let text = "x".repeat(limits::TEXT_BYTES);
-    let count = 3 * limits::CONTROL_EVENT_BYTES / limits::TEXT_BYTES;
+    let count = effort(2, 3) * limits::CONTROL_EVENT_BYTES / limits::TEXT_BYTES;
     for _ in 0..count {
         bob.say(&text);
         ada.hear(&text);

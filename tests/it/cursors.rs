@@ -9,12 +9,17 @@ use std::{
 };
 
 use rustix::process::Signal;
+use warren::internal::limits;
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish, until};
 
 /// Characters of lines of which 2,000 fill every pipe and queue between a node and its reader.
 const WIDE: usize = 500;
+
+/// Characters of lines of which 400 do the same, for less processor time. A pipe still takes such a line whole.
+const WIDER: usize = 4000;
 
 fn publish(node: &Node, numbers: Range<usize>, width: usize) {
     let mut publish = Program::start("pub", &node.dir, &["pub", "lobby"]);
@@ -59,12 +64,13 @@ fn assert_run(found: &[usize], expected: Range<usize>) {
 
 #[test]
 fn since_has_no_most_lines() {
+    let count = effort(limits::HISTORY_SHOWN_MOST + 10, 2000);
     let ada = Node::called("ada", &[]);
-    publish(&ada, 0..2000, 1);
-    let words = ["sub", "lobby", "--since", "1h", "-n", "2000"];
-    assert_run(&numbers(&finish(&ada.dir, &words).stdout), 0..2000);
+    publish(&ada, 0..count, 1);
+    let words = ["sub", "lobby", "--since", "1h", "-n", &count.to_string()];
+    assert_run(&numbers(&finish(&ada.dir, &words).stdout), 0..count);
     let own = finish(&Dir::new(), &[&words[..], &["--bootstrap", &ada.addr]].concat());
-    assert_run(&numbers(&own.stdout), 0..2000);
+    assert_run(&numbers(&own.stdout), 0..count);
 }
 
 #[test]
@@ -124,24 +130,26 @@ fn a_newcomer_reads_in_order() {
 
 #[test]
 fn a_slow_reader_loses_nothing() {
+    let (count, width) = effort((400, WIDER), (2000, WIDE));
     let mut ada = Node::called("ada", &[]);
     let bob = ada.joined_by(Node::called, "bob", &[]);
-    let mut sub = start_sub(&bob, &["--since", "1h", "-n", "2000"]);
-    publish(&ada, 0..1, WIDE);
+    let mut sub = start_sub(&bob, &["--since", "1h", "-n", &count.to_string()]);
+    publish(&ada, 0..1, width);
     assert_eq!(take(&mut sub, 1), [0]);
     sub.pause(true);
-    publish(&ada, 1..2000, WIDE);
+    publish(&ada, 1..count, width);
     sub.pause(false);
-    assert_run(&take(&mut sub, 2000), 1..2000);
+    assert_run(&take(&mut sub, count), 1..count);
     assert_eq!((sub.ends_within(PATIENCE), sub.log().as_str()), (Some(0), ""));
 }
 
 #[test]
 fn a_reader_goes_on_where_it_ended() {
+    let (count, width) = effort((400, WIDER), (3000, WIDE));
     let ada = Node::called("ada", &[]);
     publish(&ada, 9000..9001, 1);
     let cursor = new_cursor(&ada);
-    publish(&ada, 0..3000, WIDE);
+    publish(&ada, 0..count, width);
     let mut read = numbers(&read_lobby(&ada, &["--cursor", &cursor, "--since", "1h", "-n", "7"]).stdout);
     for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::KILL] {
         let mut sub = start_sub(&ada, &["--cursor", &cursor]);
@@ -153,16 +161,16 @@ fn a_reader_goes_on_where_it_ended() {
         sub.signal(signal);
         assert_eq!(sub.ends_within(PATIENCE), (signal != Signal::KILL).then_some(0));
         sub.pause(false);
-        read.extend(first.into_iter().chain(take(&mut sub, 3000)));
+        read.extend(first.into_iter().chain(take(&mut sub, count)));
     }
-    publish(&ada, 3000..3001, 1);
+    publish(&ada, count..count + 1, 1);
     let mut sub = start_sub(&ada, &["--cursor", &cursor]);
     let next = take(&mut sub, 1)[0];
     // What `kill -9` may cost.
     read.pop_if(|last| *last == next);
     read.push(next);
-    read.extend(take(&mut sub, 3000 - next));
-    assert_run(&read, 0..3001);
+    read.extend(take(&mut sub, count - next));
+    assert_run(&read, 0..count + 1);
 }
 
 #[test]
@@ -214,17 +222,19 @@ fn a_cursor_outlasts_its_node() {
 
 #[test]
 fn gaps_add_up_to_what_is_missing() {
+    // The histories hold about 100 lines.
+    let count = effort(300, 1000);
     let mut ada = Node::called("ada", &["--keep-bytes", "64K"]);
     let bob = ada.joined_by(Node::called, "bob", &["--keep-bytes", "64K"]);
     let (cursor, copy) = (new_cursor(&bob), bob.dir.path("copy"));
     fs::copy(&cursor, &copy).expect("copies");
-    publish(&ada, 0..1000, WIDE);
+    publish(&ada, 0..count, WIDE);
     // A reader that starts before the last lines are there gets more than the history ever holds at once.
-    let last = format!("{:0WIDE$}", 999);
+    let last = format!("{:0WIDE$}", count - 1);
     until("the last line", || finish(&bob.dir, &["ctl", "history"]).stdout.contains(&last).then_some(()));
     let mut sub = start_sub(&bob, &["--cursor", &cursor, "--json"]);
     let (mut next, mut missing) = (0, 0);
-    while next < 1000 {
+    while next < count {
         let event = Json::parse(&sub.next_line().expect("a line"));
         assert_eq!(event.text("peerId"), ada.peer);
         if event.text("event") == "gap" {
@@ -235,10 +245,10 @@ fn gaps_add_up_to_what_is_missing() {
             next += 1;
         }
     }
-    assert!(next == 1000 && (800..1000).contains(&missing), "{missing} of {next}");
+    assert!(next == count && (count - 200..count).contains(&missing), "{missing} of {next}");
     let status = Json::parse(&finish(&bob.dir, &["ctl", "status", "--json"]).stdout);
     let reach = &status.list("histories")[0];
-    assert_eq!((status.number("keepBytes"), reach.number("messages")), (65_536.0, (1000 - missing) as f64));
+    assert_eq!((status.number("keepBytes"), reach.number("messages")), (65_536.0, (count - missing) as f64));
     assert!(reach.number("wholeSinceMs") <= reach.number("oldestMs"), "{reach:?}");
     let status = finish(&bob.dir, &["ctl", "status"]).stdout;
     assert!(status.contains(" of 65536 bytes") && status.contains(" did not fit"), "{status}");
@@ -271,6 +281,7 @@ fn a_program_follows_and_resumes() {
 
 #[test]
 fn a_repeated_follow_continues_exactly_at_its_cursor() {
+    let (count, width) = effort((400, WIDER), (2000, WIDE));
     let ada = Node::called("ada", &[]);
     let socket = UnixStream::connect(ada.dir.path("state/warren/control")).expect("connects");
     socket.set_read_timeout(Some(PATIENCE)).expect("sets the timeout");
@@ -282,17 +293,17 @@ fn a_repeated_follow_continues_exactly_at_its_cursor() {
     };
     let mut cursor = follow(r#""since":0"#, &mut events);
     // Most of these lines still wait in the node when the reader asks again.
-    publish(&ada, 0..2000, WIDE);
+    publish(&ada, 0..count, width);
     let mut found = Vec::new();
-    while found.len() < 2000 {
+    while found.len() < count {
         let event = events.find(|event| event.has("position")).expect("a line");
         found.extend(numbers(event.text("text")));
         cursor = format!("{cursor} {}", event.text("position"));
-        if found.len() % 400 == 0 {
+        if found.len() % (count / 5) == 0 {
             cursor = follow(&format!(r#""cursor":"{cursor}""#), &mut events);
         }
     }
-    assert_run(&found, 0..2000);
+    assert_run(&found, 0..count);
 }
 
 /// A control socket for one client after the other. It answers `refused` with an error, and all else with `ok`.
@@ -336,17 +347,19 @@ fn what_did_not_arrive_has_its_own_exit_code() {
 #[test]
 fn a_publisher_is_told_of_a_member_that_stands_still_and_that_catches_up() {
     in_virtual_time(|| {
+        // More than the queue and the window for bob (512 KiB) and one exchange of histories (1 MiB) carry.
+        let count = effort(170, 300);
         let mut ada = Node::called("ada", &[]);
         let (bob, _eve) = (ada.joined_by(Node::called, "bob", &[]), ada.joined_by(Node::called, "eve", &[]));
         let cursor = new_cursor(&bob);
         bob.program.signal(Signal::STOP);
         let mut publish = Program::start("pub", &ada.dir, &["pub", "lobby"]);
-        publish.write(lines(0..300, 10_000));
+        publish.write(lines(0..count, 10_000));
         publish.close_input();
         let code = publish.ends_within(2 * PATIENCE);
         bob.program.signal(Signal::CONT);
         assert!(code == Some(4) && publish.log().contains(&bob.peer), "{code:?}: {}", publish.log());
-        assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), 300), 0..300);
+        assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), count), 0..count);
     });
 }
 

@@ -126,6 +126,7 @@ mod dht {
         internal::limits,
         transport::{self, TransportSet},
     };
+    use warren_base::testing::effort;
     use warren_net::internal::{
         discovery::dht_query::{DhtQuery, RoomKey},
         scope::peer_of,
@@ -284,15 +285,15 @@ mod dht {
         bob.meets(&ada);
     }
 
-    /// Has 32 peers send 28 requests each, all but the last byte. Then it completes them, and returns the bytes of those
+    /// Has some peers send 28 requests each, all but the last byte. Then it completes them, and returns the bytes of those
     /// that are answered: the server had all of these open at once.
-    async fn unfinished_bytes(executor: &smol::LocalExecutor<'_>, server: &str) -> usize {
+    async fn unfinished_bytes(executor: &smol::LocalExecutor<'_>, server: &str, peers: usize) -> usize {
         use futures::{AsyncReadExt, AsyncWriteExt};
         // A length of 16,000, FIND_NODE, a key, and a field of 15,992 bytes that nobody knows.
         let mut request = vec![0x80, 0x7d, 0x08, 4, 0x12, 1, b'k', 0x7a, 0xf8, 0x7c];
         request.resize(2 + 16_000 - 1, 0);
         let mut streams = Vec::new();
-        for _ in 0..32 {
+        for _ in 0..peers {
             let mut swarm = swarm_of(executor, &Keypair::generate_ed25519(), libp2p_stream::Behaviour::new());
             swarm.dial(server.parse::<Multiaddr>().expect("a multiaddr")).expect("dials");
             let peer = loop {
@@ -321,13 +322,25 @@ mod dht {
         answered * request.len()
     }
 
+    /// What a router's node may take beyond its idle memory.
+    const BUDGET_BYTES: usize = 12_000_000;
+
+    #[test]
+    fn unfinished_requests_have_a_limit() {
+        let executor = smol::LocalExecutor::new();
+        let relay = relay();
+        // With only the limit of 24 requests for each peer, 9 peers would exceed a quarter of the budget.
+        let bytes = smol::block_on(executor.run(unfinished_bytes(&executor, &relay.addr, effort(9, 32))));
+        assert!((1..BUDGET_BYTES / 4).contains(&bytes), "{bytes} bytes");
+    }
+
     /// When upstream has such a limit, too, it can replace `discovery::kademlia`. A smaller packet size than its default is
     /// no cure, since answers have up to 16,000 bytes.
     #[test]
-    fn unfinished_requests_have_a_limit_here_and_none_in_upstream_kademlia() {
-        /// What a router's node may take beyond its idle memory.
-        const BUDGET_BYTES: usize = 12_000_000;
-        let (executor, key, relay) = (smol::LocalExecutor::new(), Keypair::generate_ed25519(), relay());
+    #[ignore = "slow, so the gate runs it"]
+    fn thorough_unfinished_requests_have_no_limit_in_upstream_kademlia() {
+        let executor = smol::LocalExecutor::new();
+        let key = Keypair::generate_ed25519();
         let me = key.public().to_peer_id();
         let mut config = kad::Config::new(StreamProtocol::new("/warren/kad/1.0.0"));
         config.set_substreams_timeout(Duration::from_millis(1)).set_query_timeout(Duration::from_millis(1));
@@ -341,10 +354,8 @@ mod dht {
                 }
             };
             executor.spawn(upstream.count()).detach();
-            let theirs = unfinished_bytes(&executor, &addr).await;
-            let ours = unfinished_bytes(&executor, &relay.addr).await;
-            println!("unfinished requests: {theirs} bytes at upstream, {ours} here");
-            assert!(theirs > BUDGET_BYTES && (1..BUDGET_BYTES / 4).contains(&ours));
+            let bytes = unfinished_bytes(&executor, &addr, 32).await;
+            assert!(bytes > BUDGET_BYTES, "{bytes} bytes");
         }));
     }
 

@@ -37,6 +37,7 @@ use warren::{
     },
     transport::{self, TransportSet},
 };
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -343,7 +344,7 @@ fn a_replayed_message_is_not_delivered() {
             target.hear("behind the replay");
             beyond.hear("behind the replay");
             replays += 1;
-            thread::sleep(Duration::from_secs(2));
+            thread::sleep(Duration::from_secs(effort(8, 2)));
         }
         assert!(begin.elapsed() >= limits::SEEN_TIME, "{:?}", begin.elapsed());
         assert_eq!(target.stat("duplicate"), 1.0);

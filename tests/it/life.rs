@@ -218,14 +218,23 @@ fn the_second_node_of_one_state_directory_gets_a_temporary_identity() {
 
 #[test]
 fn a_second_node_that_is_to_remember_does_not_start() {
-    let dir = Arc::new(Dir::new());
-    let file = dir.configure("remember");
-    let first = Node::at_home(&dir, "first", &[]);
-    for options in [&["--remember"][..], &["--no-stdin"], &["--config", &file]] {
-        let second = finish(&dir, &[&["run", "--listen", LOOPBACK], options].concat());
-        assert!(second.code == Some(1) && second.stderr.contains("identity.key"), "{options:?}: {second:?}");
-    }
-    assert_ne!(Node::at_home(&dir, "program", &[]).peer, first.peer, "a program can run beside a service");
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let file = dir.configure("remember");
+        let first = Node::at_home(&dir, "first", &[]);
+        for options in [&["--remember"][..], &["--no-stdin"], &["--config", &file]] {
+            let second = finish(&dir, &[&["run", "--listen", LOOPBACK], options].concat());
+            assert!(
+                second.code == Some(1) && second.stderr.contains("identity.key"),
+                "{options:?}: {second:?}"
+            );
+        }
+        assert_ne!(
+            Node::at_home(&dir, "program", &[]).peer,
+            first.peer,
+            "a program can run beside a service"
+        );
+    });
 }
 
 #[test]

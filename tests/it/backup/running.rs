@@ -7,6 +7,8 @@ use std::{
     sync::Arc,
 };
 
+use warren_base::testing::effort;
+
 use super::{command, done, refused};
 use crate::{
     home::stop,
@@ -98,8 +100,10 @@ fn a_restored_node_without_a_clock_is_not_taken_for_a_replay() {
 }
 
 /// Has a node store 30 lines, and so many more while its backup stands in the middle of the database.
-fn backup_during(dir: &Arc<Dir>, lines: usize) -> Output {
-    let options = ["--history", &dir.path("ada/rooms"), "--keep-disk", "4M"];
+fn backup_during(dir: &Arc<Dir>, disk_mib: u64, lines: u64) -> Output {
+    // The write-ahead log gets an eighth of the disk, and 16 times as much during a backup.
+    let wal_limit = (disk_mib << 20) / 8;
+    let options = ["--history", &dir.path("ada/rooms"), "--keep-disk", &format!("{disk_mib}M")];
     let mut ada = Node::lasting(dir, "ada", &options);
     let _bob = ada.joined_by(Node::start, "bob", &[]);
     let mut write = |lines| (0..lines).for_each(|_| _ = ada.say(&"x".repeat(8000)));
@@ -113,18 +117,18 @@ fn backup_during(dir: &Arc<Dir>, lines: usize) -> Output {
     backup.stdout.as_mut().expect("a pipe").read_exact(&mut start).expect("a start");
     write(lines);
     let wal_bytes = || fs::metadata(dir.path("ada/rooms/history.db-wal")).expect("a log").len();
-    assert!(wal_bytes() < 9 << 20);
+    assert!(wal_bytes() < 18 * wal_limit);
     let ended = backup.wait_with_output().expect("ends");
     dir.file("busy", [&start, &ended.stdout[..]].concat(), 0o600);
     write(5);
-    assert!(wal_bytes() <= 512 << 10);
+    assert!(wal_bytes() <= wal_limit);
     ended
 }
 
 #[test]
 fn a_history_that_is_written_during_the_backup_is_whole() {
     let dir = Arc::new(Dir::new());
-    let ended = backup_during(&dir, 40);
+    let ended = backup_during(&dir, 4, 40);
     assert!(ended.status.success(), "{}", ended.stderr.escape_ascii());
     assert!(Json::parse(&done(&dir, "restore --json --state-dir new busy")).list("replaced").is_empty());
     let database = rusqlite::Connection::open(dir.path("new/rooms/history.db")).expect("opens");
@@ -136,7 +140,8 @@ fn a_history_that_is_written_during_the_backup_is_whole() {
 #[test]
 fn a_stalled_backup_fails_rather_than_fill_the_disk() {
     let dir = Arc::new(Dir::new());
-    let why = String::from_utf8(backup_during(&dir, 300).stderr).expect("text");
+    let disk_mib = effort(2, 4);
+    let why = String::from_utf8(backup_during(&dir, disk_mib, 75 * disk_mib).stderr).expect("text");
     assert!(why.contains("too much during the backup"), "{why}");
     refused(&dir, "restore --show busy", "cut short");
 }
