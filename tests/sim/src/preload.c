@@ -5,11 +5,9 @@
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
-#include <signal.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
@@ -33,8 +31,6 @@ __attribute__((constructor)) static void map_clock(void) {
         abort();
     }
     close(file);
-    /* Without the simulation, this process would wait for ever in its next system call. */
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

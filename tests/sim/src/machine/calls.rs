@@ -72,9 +72,8 @@ impl<'a> Handler<'a> {
             Syscall::GetRandom => self.get_random(),
             Syscall::Kill => self.kill(),
             Syscall::Wait => self.wait_for_child(),
-            Syscall::Clone | Syscall::Exit | Syscall::ExitGroup | Syscall::SetRobustList | Syscall::Yield => {
-                PASS
-            }
+            Syscall::Clone | Syscall::Vfork | Syscall::Exit | Syscall::ExitGroup => PASS,
+            Syscall::SetRobustList | Syscall::Yield => PASS,
             Syscall::Read | Syscall::RecvFrom | Syscall::RecvMsg | Syscall::RecvMmsg => self.receive(),
             Syscall::Write | Syscall::WriteV | Syscall::Pwrite | Syscall::SendTo | Syscall::SendMsg => {
                 self.send()
@@ -193,24 +192,33 @@ impl<'a> Handler<'a> {
     fn kill(&mut self) -> Handled {
         let pid = self.args[0] as i32;
         let signal = self.args[1] as i32;
-        assert!(pid > 0, "the simulation cannot signal a group of processes");
+        assert!(pid != 0 && pid != -1, "the simulation can signal only a process or a group with an ID");
+        let targets = self.machine.threads.signal_targets(pid);
         // A process that has ended is no longer simulated, but takes signals until it is reaped.
-        if signal == 0 || pid == self.process.pid || self.machine.threads.process(pid).is_none() {
+        if signal == 0 || targets.is_empty() || targets == [self.process.pid] {
             return PASS;
         }
-        self.machine.signal(pid, signal);
+        assert!(!targets.contains(&self.process.pid), "a simulated process cannot signal its own group");
+        for target in targets {
+            self.machine.signal(target, signal);
+        }
         value(0)
     }
 
     fn wait_for_child(&mut self) -> Handled {
-        let pid = self.args[0] as i32;
         if self.args[2] as i32 & libc::WNOHANG != 0 {
             return PASS;
         }
-        assert!(pid > 0, "the simulation can wait only for a process that is named by its ID");
-        let Some(child) = self.machine.threads.process(pid) else { return PASS };
-        let pidfd = child.pidfd().try_clone_to_owned().map_err(|_| Errno::MFILE)?;
-        Ok(Outcome::Wait(Wait::Files(vec![(pidfd, PollFlags::IN)])))
+        let children = match self.args[0] as i32 {
+            -1 => self.process.children(),
+            pid @ 1.. => vec![pid],
+            _ => panic!("the simulation cannot wait for a group of processes"),
+        };
+        let has_ended = |child: &i32| self.machine.threads.process(*child).is_none();
+        if children.is_empty() || children.iter().any(has_ended) {
+            return PASS;
+        }
+        Ok(Outcome::Wait(Wait::ProcessEnd))
     }
 
     /// Reads a time from the process. The address 0 stands for none.

@@ -9,7 +9,7 @@ use std::{
     fs::{self, File},
     io::{self, Seek},
     os::{
-        fd::{AsRawFd, BorrowedFd},
+        fd::{AsFd, AsRawFd, BorrowedFd},
         unix::fs::{FileExt, MetadataExt},
     },
     path::{Path, PathBuf},
@@ -51,6 +51,7 @@ pub(crate) struct Disk {
 
 struct UnsyncedFile {
     inode: u64,
+    /// Open for reading only, since Linux does not run a program that is open for writing.
     file: File,
     undo: Vec<Undo>,
 }
@@ -118,9 +119,8 @@ impl Disk {
         self.before_change(now);
         let stat = rustix::fs::fstat(file).expect("an open file");
         let index = self.unsynced.iter().position(|known| known.inode == stat.st_ino).unwrap_or_else(|| {
-            // The process may have opened the file for writing only, or for appending.
-            let file = File::options().read(true).write(true).open(path_of(file));
-            let file = file.expect("the simulation can open the files of its processes");
+            // The process may have opened the file for writing only.
+            let file = File::open(path_of(file)).expect("the simulation can open the files of its processes");
             self.unsynced.push(UnsyncedFile { inode: stat.st_ino, file, undo: Vec::new() });
             self.unsynced.len() - 1
         });
@@ -144,6 +144,8 @@ impl Disk {
         self.before_change(now);
         let loses_all = rng.bool();
         for UnsyncedFile { file, undo, .. } in self.unsynced.drain(..) {
+            let file = File::options().write(true).open(path_of(file.as_fd()));
+            let file = file.expect("the simulation can write its files");
             let kept = if loses_all { 0 } else { rng.usize(..=undo.len()) };
             for Undo { offset, bytes, length } in undo[kept..].iter().rev() {
                 file.set_len(*length).expect("the simulation can write its files");
@@ -232,8 +234,6 @@ fn names(directory: &Path, is_wanted: fn(&fs::FileType) -> bool) -> Vec<OsString
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::AsFd;
-
     use super::*;
     use crate::scratch::Scratch;
 

@@ -2,10 +2,10 @@
 
 use std::{
     cell::Cell,
-    io,
+    fs, io,
     mem::MaybeUninit,
     os::{
-        fd::{AsFd, BorrowedFd, OwnedFd},
+        fd::{AsRawFd, OwnedFd},
         unix::{ffi::OsStringExt, process::CommandExt},
     },
     path::PathBuf,
@@ -18,7 +18,9 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
-    process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open, pidfd_send_signal},
+    process::{
+        Pid, PidfdFlags, PidfdGetfdFlags, Signal, getpgid, pidfd_getfd, pidfd_open, pidfd_send_signal,
+    },
 };
 
 use super::seccomp::{Call, Filter, LISTENER_FD, Listener};
@@ -54,9 +56,42 @@ pub(super) struct Process {
     pub(super) listener: Rc<Listener>,
     /// Whether its threads are held, as by SIGSTOP.
     pub(super) is_stopped: Cell<bool>,
+    _lifeline: Lifeline,
+}
+
+/// A pipe whose closing kills a process. Without the simulation, that process would wait for ever in its next system call.
+///
+/// Unlike `PR_SET_PDEATHSIG`, this lets a process outlive its parent.
+struct Lifeline {
+    _ends: [OwnedFd; 2],
+}
+
+impl Lifeline {
+    fn new(pid: i32) -> Self {
+        /// Chooses the signal of `O_ASYNC`. The crate `libc` lacks it.
+        const F_SETSIG: i32 = 10;
+
+        let (reader, writer) = io::pipe().expect("the simulation has descriptors left");
+        let ends = [OwnedFd::from(reader), OwnedFd::from(writer)];
+        // The end that closes last sends the signal.
+        for end in &ends {
+            for (command, value) in
+                [(libc::F_SETOWN, pid), (F_SETSIG, libc::SIGKILL), (libc::F_SETFL, libc::O_ASYNC)]
+            {
+                // SAFETY: these commands take only numbers.
+                let result = unsafe { libc::fcntl(end.as_raw_fd(), command, value) };
+                assert_eq!(result, 0, "the process has not been reaped");
+            }
+        }
+        Lifeline { _ends: ends }
+    }
 }
 
 impl Process {
+    fn new(pid: i32, pidfd: OwnedFd, listener: Rc<Listener>) -> Self {
+        Process { pid, pidfd, listener, is_stopped: Cell::new(false), _lifeline: Lifeline::new(pid) }
+    }
+
     /// Starts a command with the filter. The process runs until its first intercepted call.
     pub(super) fn spawn(command: &mut Command) -> io::Result<(Child, Process)> {
         let filter = Filter::new();
@@ -66,10 +101,7 @@ impl Process {
         let pid = child.id() as i32;
         let pidfd = open_pidfd(pid);
         match pidfd_getfd(&pidfd, LISTENER_FD, PidfdGetfdFlags::empty()) {
-            Ok(listener) => {
-                let listener = Rc::new(Listener::new(listener));
-                Ok((child, Process { pid, pidfd, listener, is_stopped: Cell::new(false) }))
-            }
+            Ok(listener) => Ok((child, Process::new(pid, pidfd, Rc::new(Listener::new(listener))))),
             Err(error) => {
                 child.kill()?;
                 child.wait()?;
@@ -80,7 +112,7 @@ impl Process {
 
     /// Takes control of a process that this one has started.
     pub(super) fn adopt_child(&self, pid: i32) -> Process {
-        Process { pid, pidfd: open_pidfd(pid), listener: self.listener.clone(), is_stopped: Cell::new(false) }
+        Process::new(pid, open_pidfd(pid), self.listener.clone())
     }
 
     /// Waits for the next call of any thread with the same filter. Returns `None` if this process has ended instead.
@@ -106,9 +138,20 @@ impl Process {
         }
     }
 
-    /// Returns a file that is readable once the process has ended and closed its files.
-    pub(super) fn pidfd(&self) -> BorrowedFd<'_> {
-        self.pidfd.as_fd()
+    /// Returns the ID of the process's group.
+    pub(super) fn group(&self) -> Option<i32> {
+        getpgid(Pid::from_raw(self.pid)).ok().map(Pid::as_raw_pid)
+    }
+
+    /// Returns the children that have not been reaped, including the orphans that the process has adopted.
+    pub(super) fn children(&self) -> Vec<i32> {
+        let mut children = Vec::new();
+        for task in fs::read_dir(format!("/proc/{}/task", self.pid)).expect("the process exists").flatten() {
+            let list =
+                fs::read_to_string(task.path().join("children")).expect("Linux has CONFIG_PROC_CHILDREN");
+            children.extend(list.split_whitespace().map(|pid| pid.parse::<i32>().expect("a process ID")));
+        }
+        children
     }
 
     pub(super) fn wait_for_end(&self) {

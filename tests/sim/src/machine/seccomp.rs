@@ -61,6 +61,8 @@ pub(super) enum Syscall {
     StatFs,
     Sync,
     Truncate,
+    #[cfg_attr(not(target_arch = "x86_64"), expect(dead_code, reason = "`clone` does its work there"))]
+    Vfork,
     Wait,
     Write,
     WriteV,
@@ -121,6 +123,8 @@ const INTERCEPTED: &[(c_long, Syscall)] = &[
     (libc::SYS_unlink, Syscall::Name),
     #[cfg(target_arch = "x86_64")]
     (libc::SYS_mkdir, Syscall::Name),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_vfork, Syscall::Vfork),
     #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
     (libc::SYS_renameat, Syscall::Name),
 ];

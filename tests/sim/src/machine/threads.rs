@@ -43,6 +43,8 @@ pub(super) enum Wait {
     },
     /// Any of these events on copies of the process's files.
     Files(Vec<(OwnedFd, PollFlags)>),
+    /// The end of any process of the machine.
+    ProcessEnd,
 }
 
 #[derive(Default)]
@@ -100,6 +102,15 @@ impl Threads {
         self.processes.iter().find(|process| process.pid == pid)
     }
 
+    /// Returns the processes that `kill` addresses with this ID, which is negative for a group.
+    pub(super) fn signal_targets(&self, id: i32) -> Vec<i32> {
+        let is_target = |process: &&Rc<Process>| match id {
+            ..0 => process.group() == Some(-id),
+            _ => process.pid == id,
+        };
+        self.processes.iter().filter(is_target).map(|process| process.pid).collect()
+    }
+
     /// Takes a random thread out of those that can run.
     pub(super) fn take_ready(&mut self, monotonic: Duration, rng: &mut Rng) -> Option<Thread> {
         let indices = 0..self.stopped.len();
@@ -129,7 +140,7 @@ impl Threads {
                 self.finish_thread(&thread);
                 return None;
             }
-            Syscall::Clone => self.finish_clone(&thread),
+            Syscall::Clone | Syscall::Vfork => self.finish_clone(&thread),
             _ => process.next_call(),
         };
         let Some(call) = next else {
@@ -191,7 +202,7 @@ impl Threads {
                     return;
                 };
                 main.signal = Some(signal);
-                if matches!(main.state, State::Waiting(Wait::Time | Wait::Futex { .. } | Wait::Files(_))) {
+                if matches!(&main.state, State::Waiting(wait) if !matches!(wait, Wait::Disk)) {
                     main.state = State::Answered(Reply::Error(Errno::INTR));
                 }
             }
@@ -207,6 +218,8 @@ impl Threads {
 
     /// Waits until both the caller of `clone` and the new thread or process have stopped. Returns the caller's next call.
     fn finish_clone(&mut self, parent: &Thread) -> Option<Call> {
+        let is_thread =
+            parent.call.syscall == Syscall::Clone && parent.call.args[0] & libc::CLONE_THREAD as u64 != 0;
         let mut next_call = None;
         let mut has_child_stopped = false;
         while next_call.is_none() || !has_child_stopped {
@@ -215,14 +228,14 @@ impl Threads {
                 next_call = Some(call);
             } else if call.syscall == Syscall::SetRobustList {
                 let mut process = parent.process.clone();
-                if parent.call.args[0] & libc::CLONE_THREAD as u64 == 0 {
+                if !is_thread {
                     process = Rc::new(process.adopt_child(call.tid));
                     self.processes.push(process.clone());
                 }
                 self.stopped.push(Thread::new(process, call));
                 has_child_stopped = true;
             } else {
-                // The child of `posix_spawn` makes these calls before its program is loaded, and exits if that fails.
+                // The child of `vfork` or `posix_spawn` makes these calls before its program is loaded, and exits if that fails.
                 parent.process.listener.reply(&call, Reply::Pass);
                 has_child_stopped = call.syscall == Syscall::ExitGroup;
             }
@@ -248,5 +261,10 @@ impl Threads {
     fn remove(&mut self, pid: i32) {
         self.stopped.retain(|thread| thread.process.pid != pid);
         self.processes.retain(|process| process.pid != pid);
+        for thread in &mut self.stopped {
+            if matches!(thread.state, State::Waiting(Wait::ProcessEnd)) {
+                thread.state = State::Ready;
+            }
+        }
     }
 }
