@@ -24,6 +24,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
+use warren_base::testing::effort;
 
 use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, until, warren};
 
@@ -150,6 +151,15 @@ fn entries(dir: impl AsRef<Path>) -> Vec<String> {
     entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into()).collect()
 }
 
+/// Repeats a command with a short time limit, which on a busy machine can pass before any device has answered.
+fn until_answered(run: impl Fn() -> Ended) -> Ended {
+    until("the answer of a device", || {
+        let ended = run();
+        let reason = ended.stderr.lines().last().unwrap_or_default();
+        (!reason.contains(" to answer")).then_some(ended)
+    })
+}
+
 #[track_caller]
 fn assert_prints(ended: &Ended, output: &str) {
     assert!(ended.code == Some(0) && ended.stdout == output, "{ended:?}");
@@ -240,7 +250,8 @@ fn devices_shows_tags_and_for_whom_a_board_is_busy() {
     assert!(device.texts("tags").len() > 1 && device.texts("tags")[0] == "camera", "{device:?}");
     assert!(dev.run(&["devices"]).stdout.contains("busy for dev, tags camera "));
 
-    assert_fails(&dev.job(&["--wait", "1"], "echo ran"), 125, &["waiting for a free board; busy: pi"]);
+    let ended = until_answered(|| dev.job(&["--wait", "1"], "echo ran"));
+    assert_fails(&ended, 125, &["waiting for a free board; busy: pi"]);
     let mut next = dev.start_job(&[], "echo ran");
     next.until_logged("waiting for a free board; busy: pi");
     job.close_input();
@@ -281,17 +292,20 @@ fn all_runs_on_each_board_and_keeps_outputs_and_results_apart() {
 }
 
 #[test]
-fn fifty_callers_share_three_boards_and_each_job_runs_once() {
+fn many_callers_share_three_boards_and_each_job_runs_once() {
+    let caller_count = effort(10, 50);
     let mut dev = Machine::developer(&[]);
     let boards = ["one", "two", "three"].map(|name| dev.board(name, &[]));
     let log = dev.path("runs");
-    // `mkdir` fails if two jobs are on one board at a time.
+    // `mkdir` fails if two jobs are on one board at a time. The first jobs wait until each board has one.
     let script = |number| {
         format!(
-            "mkdir $TMPDIR/../../../lock || exit 9; echo {number} $PWD >>{log}; sleep 0.05; rmdir $TMPDIR/../../../lock"
+            "mkdir $TMPDIR/../../../lock || exit 9; echo {number} $PWD >>{log}; sleep 0.05
+            until [ $(wc -l <{log}) -ge 3 ]; do sleep 0.05; done; rmdir $TMPDIR/../../../lock"
         )
     };
-    let commands: Vec<Command> = (0..50).map(|number| dev.job_command(&[], &script(number))).collect();
+    let commands: Vec<Command> =
+        (0..caller_count).map(|number| dev.job_command(&[], &script(number))).collect();
     let mut callers: Vec<Program> =
         commands.into_iter().map(|command| Program::spawn("exec", command, &dev.node.dir)).collect();
     // The last caller waits for all the others, so each job is a step with its own patience.
@@ -308,7 +322,7 @@ fn fifty_callers_share_three_boards_and_each_job_runs_once() {
     let mut numbers: Vec<u32> =
         runs.lines().filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
     numbers.sort_unstable();
-    assert_eq!(numbers, Vec::from_iter(0..50));
+    assert_eq!(numbers, Vec::from_iter(0..caller_count));
     assert!(boards.iter().all(|board| runs.contains(&board.jobs_dir())), "{runs}");
 }
 

@@ -1,5 +1,7 @@
 //! A board that is offline is waited for, reported as missing, and still guards the invitations to its room.
 
+use warren_sim::in_virtual_time;
+
 use super::{Machine, assert_fails, assert_prints, holds::BOARD};
 use crate::{
     control::Client,
@@ -25,24 +27,26 @@ fn invite_remotely(operator: &Machine, owner: &Machine) -> Json {
 
 #[test]
 fn wait_covers_a_known_board_that_is_offline() {
-    let mut dev = Machine::developer(&[]);
-    let mut pi = dev.board("pi", &["--tag", "camera"]);
-    pi.switch_off(true);
-    dev.switch_off(true);
-    dev.boot("dev", &[], &[]);
-    let jobs = [["--on", "pi"], ["--tag", "camera"]].map(|choice| {
-        let job = dev.start_job(&[&choice[..], &["--wait", "5min"]].concat(), "echo ran");
-        job.until_logged("waiting for a board to answer; no answer: pi");
-        job
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let mut pi = dev.board("pi", &["--tag", "camera"]);
+        pi.switch_off(true);
+        dev.switch_off(true);
+        dev.boot("dev", &[], &[]);
+        let jobs = [["--on", "pi"], ["--tag", "camera"]].map(|choice| {
+            let job = dev.start_job(&[&choice[..], &["--wait", "5min"]].concat(), "echo ran");
+            job.until_logged("waiting for a board to answer; no answer: pi");
+            job
+        });
+        assert_fails(&dev.job(&["--tag", "gpu", "--wait", "5min"], "echo ran"), 125, &["no board can run"]);
+        // This search gives up on the board, and it began after the others.
+        let mut impatient = dev.start_job(&["--on", "pi"], "echo ran");
+        assert_eq!(impatient.ends_within(2 * PATIENCE), Some(125));
+        pi.boot("pi", &[&BOARD[..], &["--tag", "camera"]].concat(), &[&dev]);
+        for mut job in jobs {
+            job.line_with("ran");
+        }
     });
-    assert_fails(&dev.job(&["--tag", "gpu", "--wait", "5min"], "echo ran"), 125, &["no board can run"]);
-    // This search gives up on the board, and it began after the others.
-    let mut impatient = dev.start_job(&["--on", "pi"], "echo ran");
-    assert_eq!(impatient.ends_within(2 * PATIENCE), Some(125));
-    pi.boot("pi", &[&BOARD[..], &["--tag", "camera"]].concat(), &[&dev]);
-    for mut job in jobs {
-        job.line_with("ran");
-    }
 }
 
 #[test]
@@ -64,17 +68,19 @@ fn a_board_without_its_runner_is_waited_for_and_missed() {
 
 #[test]
 fn all_names_a_missing_board_also_after_a_restart() {
-    let mut dev = Machine::developer(&[]);
-    let north = dev.board("north", &[]);
-    dev.board("south", &[]).switch_off(true);
-    dev.switch_off(true);
-    dev.boot("dev", &[], &[&north]);
-    dev.until_device(&north, |device| device.has("board"));
-    let mut job = dev.start_job(&["--all"], "echo ran");
-    assert_eq!(job.ends_within(2 * PATIENCE), Some(125));
-    assert!(job.log().contains("south does not answer"), "{}", job.log());
-    job.line_with("north: ran");
-    assert_prints(&dev.job(&["--all", "--except", "south"], "echo ran"), "north: ran\n");
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let north = dev.board("north", &[]);
+        dev.board("south", &[]).switch_off(true);
+        dev.switch_off(true);
+        dev.boot("dev", &[], &[&north]);
+        dev.until_device(&north, |device| device.has("board"));
+        let mut job = dev.start_job(&["--all"], "echo ran");
+        assert_eq!(job.ends_within(2 * PATIENCE), Some(125));
+        assert!(job.log().contains("south does not answer"), "{}", job.log());
+        job.line_with("north: ran");
+        assert_prints(&dev.job(&["--all", "--except", "south"], "echo ran"), "north: ran\n");
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use super::{Machine, assert_fails, assert_prints};
+use super::{Machine, assert_fails, assert_prints, until_answered};
 use crate::net::{Json, PATIENCE, Program, until};
 
 /// Serves `work` with one worker. The command logs its start, waits for the file `go` in the caller's home, and
@@ -31,11 +31,8 @@ fn simultaneous_requests_go_to_different_devices_and_a_further_one_waits() {
     until("a request at each server", || {
         servers.iter().all(|server| server.log() == "started\n").then_some(())
     });
-    assert_fails(
-        &dev.run(&["ask", "--any", "--timeout", "1", "work"]),
-        1,
-        &["waiting for a free device; busy: "],
-    );
+    let ended = until_answered(|| dev.run(&["ask", "--any", "--timeout", "1", "work"]));
+    assert_fails(&ended, 1, &["waiting for a free device; busy: "]);
     dev.node.dir.file("go", "", 0o600);
     for mut request in requests {
         assert!(matches!(request.next_line().as_deref(), Some("one" | "two")));

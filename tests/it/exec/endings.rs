@@ -3,6 +3,8 @@
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
+use warren_base::testing::effort;
+use warren_sim::in_virtual_time;
 
 use super::{Machine, assert_fails, assert_prints};
 use crate::net::{PATIENCE, Program, until};
@@ -71,7 +73,7 @@ fn a_program_never_takes_the_loss_of_its_caller_for_the_end_of_its_input() {
     let mut dev = Machine::developer(&[]);
     let _pi = dev.board("pi", &[]);
     let marker = dev.path("complete");
-    for _ in 0..10 {
+    for _ in 0..effort(3, 10) {
         let mut job = dev.start_job(&[], &format!("echo ready; read line; : >{marker}"));
         job.line_with("ready");
         job.signal(Signal::KILL);
@@ -82,15 +84,17 @@ fn a_program_never_takes_the_loss_of_its_caller_for_the_end_of_its_input() {
 
 #[test]
 fn a_caller_whose_machine_is_silent_frees_the_board() {
-    let mut dev = Machine::developer(&[]);
-    let pi = dev.board("pi", &[]);
-    let (mut job, processes) = start_escaping_job(&dev, &[]);
-    job.signal(Signal::STOP);
-    pi.node.program.until_logged("was killed, because its caller is gone");
-    assert!(processes.are_gone());
-    pi.until_clean();
-    job.signal(Signal::CONT);
-    assert_eq!(job.ends_within(PATIENCE), Some(125));
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let pi = dev.board("pi", &[]);
+        let (mut job, processes) = start_escaping_job(&dev, &[]);
+        job.signal(Signal::STOP);
+        pi.node.program.until_logged("was killed, because its caller is gone");
+        assert!(processes.are_gone());
+        pi.until_clean();
+        job.signal(Signal::CONT);
+        assert_eq!(job.ends_within(PATIENCE), Some(125));
+    });
 }
 
 #[test]
@@ -110,20 +114,22 @@ fn the_time_limit_frees_the_board_while_the_caller_reads_nothing() {
 
 #[test]
 fn a_job_on_a_board_that_dies_fails_and_is_not_repeated_elsewhere() {
-    let mut dev = Machine::developer(&[]);
-    let boards = [dev.board("one", &[]), dev.board("two", &[])];
-    let runs = dev.path("runs");
-    let mut job = dev.start_job(&[], &format!("pwd >>{runs}; {ESCAPES}; cat"));
-    let processes = Processes::of(&mut job);
-    let place = fs::read_to_string(&runs).expect("a run");
-    let board = boards.iter().find(|board| place.starts_with(&board.jobs_dir())).expect("a board");
-    board.node.program.signal(Signal::KILL);
-    assert_eq!(job.ends_within(PATIENCE), Some(125));
-    assert!(job.log().contains(&format!("the job on {} has failed", board.name())), "{}", job.log());
-    assert_eq!(fs::read_to_string(&runs).expect("a run"), place);
-    until("the end of the runner", || (!is_alive(processes.runner)).then_some(()));
-    assert!(processes.are_gone());
-    board.until_clean();
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let boards = [dev.board("one", &[]), dev.board("two", &[])];
+        let runs = dev.path("runs");
+        let mut job = dev.start_job(&[], &format!("pwd >>{runs}; {ESCAPES}; cat"));
+        let processes = Processes::of(&mut job);
+        let place = fs::read_to_string(&runs).expect("a run");
+        let board = boards.iter().find(|board| place.starts_with(&board.jobs_dir())).expect("a board");
+        board.node.program.signal(Signal::KILL);
+        assert_eq!(job.ends_within(PATIENCE), Some(125));
+        assert!(job.log().contains(&format!("the job on {} has failed", board.name())), "{}", job.log());
+        assert_eq!(fs::read_to_string(&runs).expect("a run"), place);
+        until("the end of the runner", || (!is_alive(processes.runner)).then_some(()));
+        assert!(processes.are_gone());
+        board.until_clean();
+    });
 }
 
 #[test]

@@ -7,6 +7,8 @@ use std::{
     process::Command,
 };
 
+use warren_base::testing::effort;
+
 use super::{Machine, assert_fails, assert_prints, entries};
 use crate::net::Program;
 
@@ -53,19 +55,20 @@ fn a_result_that_is_missing_or_a_link_is_a_failure() {
 }
 
 #[test]
-fn a_program_of_200_mb_is_uploaded_once_for_callers_that_come_together() {
+fn a_large_program_is_uploaded_once_for_callers_that_come_together() {
+    let size = effort(20_000_000, 200_000_000);
     let mut dev = Machine::developer(&[]);
     let pi = dev.board("pi", &[]);
     let program = dev.path("large");
     let mut file = fs::File::create(&program).expect("a file");
     file.write_all(b"#!/bin/sh\nstat -c %s \"$0\"; exit\n")
-        .and_then(|()| file.set_len(200_000_000))
+        .and_then(|()| file.set_len(size))
         .expect("written");
     let jobs = [(); 2].map(|()| Program::spawn("exec", dev.command(&["exec", &program]), &dev.node.dir));
     let cache = format!("{}/cache", pi.jobs_dir());
     // Each upload would create a new file.
     let inodes = jobs.map(|mut job| {
-        assert_eq!(job.next_line().as_deref(), Some("200000000"));
+        assert_eq!(job.next_line(), Some(size.to_string()));
         let [name] = &entries(&cache)[..] else { panic!("{:?}", entries(&cache)) };
         fs::metadata(format!("{cache}/{name}"))
             .map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))

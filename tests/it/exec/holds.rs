@@ -3,6 +3,8 @@
 use std::{process::Stdio, time::Duration};
 
 use rustix::process::Signal;
+use warren_base::testing::effort;
+use warren_sim::in_virtual_time;
 
 use super::{Machine, assert_fails, assert_prints};
 use crate::net::{Node, PATIENCE, Program, finish_command};
@@ -98,20 +100,22 @@ fn a_killed_holder_frees_the_board_and_its_later_jobs_do_not_run() {
 
 #[test]
 fn a_holder_whose_node_has_died_stops_its_command_and_loses_the_board() {
-    let mut dev = Machine::developer(&[]);
-    let pi = dev.board("pi", &[]);
-    let mut ci = dev.member("ci", &["--bootstrap", &pi.node.addr]);
-    ci.until_device(&pi, |device| device.has("board"));
-    let mut hold = ci.hold(&["--on", "pi", "--wait", "30"]);
-    ci.switch_off(false);
-    assert_eq!(hold.ends_within(PATIENCE), Some(125));
-    assert!(
-        hold.log().contains("the hold on pi has ended, because the local node has stopped"),
-        "{}",
-        hold.log()
-    );
-    let mut next = dev.start_job(&[], "echo free");
-    assert_eq!(next.ends_within(Duration::from_secs(20) + PATIENCE), Some(0));
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let pi = dev.board("pi", &[]);
+        let mut ci = dev.member("ci", &["--bootstrap", &pi.node.addr]);
+        ci.until_device(&pi, |device| device.has("board"));
+        let mut hold = ci.hold(&["--on", "pi", "--wait", "30"]);
+        ci.switch_off(false);
+        assert_eq!(hold.ends_within(PATIENCE), Some(125));
+        assert!(
+            hold.log().contains("the hold on pi has ended, because the local node has stopped"),
+            "{}",
+            hold.log()
+        );
+        let mut next = dev.start_job(&[], "echo free");
+        assert_eq!(next.ends_within(Duration::from_secs(20) + PATIENCE), Some(0));
+    });
 }
 
 #[test]
@@ -154,21 +158,28 @@ fn a_hold_that_ends_during_a_reboot_frees_the_board_at_its_return() {
 
 #[test]
 fn a_board_limits_the_time_of_jobs_and_holds() {
-    let mut dev = Machine::developer(&[]);
-    let _pi = dev.board("pi", &["--max-job-time", "3s", "--max-hold-time", "2s"]);
-    assert_fails(&dev.job(&[], "exec sleep 600"), 124, &["the job on pi was ended", "--max-job-time of 3 s"]);
-    assert_fails(
-        &dev.run(&["hold", "sleep", "600"]),
-        124,
-        &["the hold on pi has ended", "--max-hold-time of 2 s"],
-    );
-    assert_prints(&dev.job(&[], "echo free"), "free\n");
-    assert_fails(&dev.run(&["run", "--check", "--max-job-time", "0"]), 2, &["max-job-time", "'0'"]);
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let _pi = dev.board("pi", &["--max-job-time", "3s", "--max-hold-time", "2s"]);
+        assert_fails(
+            &dev.job(&[], "exec sleep 600"),
+            124,
+            &["the job on pi was ended", "--max-job-time of 3 s"],
+        );
+        assert_fails(
+            &dev.run(&["hold", "sleep", "600"]),
+            124,
+            &["the hold on pi has ended", "--max-hold-time of 2 s"],
+        );
+        assert_prints(&dev.job(&[], "echo free"), "free\n");
+        assert_fails(&dev.run(&["run", "--check", "--max-job-time", "0"]), 2, &["max-job-time", "'0'"]);
+    });
 }
 
 #[test]
 fn two_callers_flash_reboot_and_test_one_board_without_meeting() {
-    const ROUNDS: usize = 20;
+    // In four rounds, each caller has an orderly reboot and a power cut.
+    let rounds = effort(4, 40);
     let mut ada = Machine::developer(&[]);
     let mut pi = ada.board("pi", &[]);
     let mut bob = ada.member("bob", &["--bootstrap", &pi.node.addr]);
@@ -182,7 +193,7 @@ fn two_callers_flash_reboot_and_test_one_board_without_meeting() {
         hold
     };
     let mut holding = start(callers[0]);
-    for round in 0..2 * ROUNDS {
+    for round in 0..rounds {
         holding.line_with("holding");
         assert_next_line(&mut holding, "code 0");
         let waiting = start(callers[(round + 1) % 2]);
@@ -198,15 +209,17 @@ fn two_callers_flash_reboot_and_test_one_board_without_meeting() {
 
 #[test]
 fn a_revoked_holder_runs_no_further_job_and_loses_the_board() {
-    let mut dev = Machine::developer(&[]);
-    let pi = dev.member("pi", &[]);
-    assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
-    let mut hold = dev.hold(&["--on", "pi"]);
-    assert_eq!(pi.run(&["allow", "--undo", "room lab", "exec"]).code, Some(0));
-    hold.write("job 'echo ran'\n");
-    assert_next_line(&mut hold, "code 125");
-    pi.node.program.until_logged("has ended, because its holder is silent");
-    assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
-    assert_eq!(hold.ends_within(PATIENCE), Some(125));
-    assert!(hold.log().contains("the hold on pi has ended"), "{}", hold.log());
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let pi = dev.member("pi", &[]);
+        assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
+        let mut hold = dev.hold(&["--on", "pi"]);
+        assert_eq!(pi.run(&["allow", "--undo", "room lab", "exec"]).code, Some(0));
+        hold.write("job 'echo ran'\n");
+        assert_next_line(&mut hold, "code 125");
+        pi.node.program.until_logged("has ended, because its holder is silent");
+        assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
+        assert_eq!(hold.ends_within(PATIENCE), Some(125));
+        assert!(hold.log().contains("the hold on pi has ended"), "{}", hold.log());
+    });
 }

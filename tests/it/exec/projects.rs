@@ -83,6 +83,8 @@ fn each_doctest_gets_a_process() {
     let source = "//! ```\n//! std::process::exit(0);\n//! ```\n//! ```\n//! panic!();\n//! ```\n";
     let mut rustdoc = Command::new(Path::new(env!("CARGO")).with_file_name("rustdoc"));
     rustdoc.args(["--test", "--edition=2024", "--test-args=--test-threads=1"]);
+    // The symbols are most of what would be linked and uploaded.
+    rustdoc.arg("-Cstrip=symbols");
     rustdoc.args(["--test-runtool", env!("CARGO_BIN_EXE_warren"), "--test-runtool-arg=exec"]);
     rustdoc.arg(dev.node.dir.file("lib.rs", source, 0o600)).env_remove("CARGO_BIN_EXE_warren");
     rustdoc.env("WARREN_CONTROL", dev.control()).env("XDG_CACHE_HOME", dev.path("cache"));
