@@ -6,7 +6,7 @@ use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::{
     room::{MEMORY, Member, ROOM, private_room, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 fn goodbyes(world: &World, machine: MachineId) -> usize {
@@ -78,7 +78,7 @@ fn a_removed_member_cannot_fetch_a_queued_message_before_a_distant_owner_has_ans
 
 #[test]
 fn a_member_that_wakes_asks_its_former_neighbours_before_it_sends() {
-    for is_owner_online in [true, false] {
+    for is_owner_online in variants([false, true]) {
         simulate(|world| {
             let [ada, bob, cy, dee] = private_room(world, [MEMORY; 4]);
             let at_bob = bob.follow(world);

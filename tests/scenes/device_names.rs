@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use warren_base::testing::effort;
 use warren_sim::{
     CommandId, MachineId, World,
     serde_json::{Value, json},
@@ -235,7 +236,9 @@ fn each_kind_of_device_goes_through_each_frontend() {
             ("twin", Err("several peers")),
         ];
         for frontend in Frontend::ALL {
-            for (name, meaning) in devices {
+            // Each command line starts a process, so a quick run gives it only a member, a leaf and a refusal.
+            let stride = if matches!(frontend, Frontend::CommandLine) { effort(4, 1) } else { 1 };
+            for (name, meaning) in devices.into_iter().step_by(stride) {
                 for forms in &COMMANDS {
                     // A name that `mute` has refused is not muted.
                     let is_unmute = forms.typed.starts_with("/unmute");
@@ -302,7 +305,8 @@ fn no_command_changes_a_device_whose_name_only_looks_like_the_given_one() {
         let cellar = site.leaf(world, "cellar");
         let code = world.ok(site.hub, json!({"cmd": "recovery_code"})).text("code").to_owned();
         let look_alikes = ["na5", "ce11ar", "sensor/ce11ar", "sens0r/cellar", "b0b", "b0b/pc", "p.c"];
-        for name in look_alikes {
+        let look_alikes = look_alikes.into_iter().step_by(effort(3, 1));
+        for name in look_alikes.clone() {
             assert_refused(world, &site, &[MUTE], name);
         }
         for name in ["nas", "cellar", "bob/pc"] {

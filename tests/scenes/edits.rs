@@ -1,13 +1,14 @@
 //! Edits and deletions, whatever the order in which they arrive, and whoever still offers the earlier versions.
 
-use std::{collections::BTreeSet, fs, slice, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
 
+use warren_base::testing::effort;
 use warren_sim::{Event, Follower, World, serde_json::json};
 
 use crate::{
     courier::{Envelope, erase_history, members_apart, restart, reunite, stored_envelopes, write_old_file},
     room::{DISK, MEMORY, Member, ROOM, private_room, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 /// The limits of docs/use/editing.md.
@@ -102,8 +103,9 @@ fn deliver_in_random_order(world: &mut World, is_private: bool) {
     let mut random = fastrand::Rng::with_seed(world.hash());
     for (member, has_disk) in [(&bob, true), (&cy, false)] {
         random.shuffle(&mut all);
-        for envelope in &all {
-            courier.deliver(world, member, slice::from_ref(envelope));
+        // Each delivery starts a node, so a quick run brings several envelopes at once.
+        for envelopes in all.chunks(effort(4, 1)) {
+            courier.deliver(world, member, envelopes);
             if has_disk && random.u8(..6) == 0 {
                 restart(world, member);
             }
@@ -211,14 +213,14 @@ fn delete_after_restores(world: &mut World, is_private: bool, deletes_alone: boo
 
 #[test]
 fn a_restored_author_deletes_forgotten_edits_when_it_fetches_them() {
-    for is_private in [false, true] {
+    for is_private in variants([true, false]) {
         simulate(|world| delete_after_restores(world, is_private, true));
     }
 }
 
 #[test]
 fn a_deletion_reaches_the_forgotten_edits_that_a_restored_author_has_fetched() {
-    for is_private in [false, true] {
+    for is_private in variants([false, true]) {
         simulate(|world| delete_after_restores(world, is_private, false));
     }
 }

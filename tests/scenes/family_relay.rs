@@ -182,7 +182,8 @@ fn without_owner(world: &mut World) -> (Star, [MachineId; 2], String) {
 }
 
 #[test]
-fn the_option_lifts_the_quota_and_the_limit_of_a_circuit() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_the_option_lifts_the_quota_and_the_limit_of_a_circuit() {
     simulate(|world| {
         let (star, ada, bob) = two_members(world, &["--relay-members"]);
         let before = disconnections(world, ada, bob);
@@ -196,7 +197,8 @@ fn the_option_lifts_the_quota_and_the_limit_of_a_circuit() {
 }
 
 #[test]
-fn without_the_option_a_member_throttles_and_all_three_name_the_option() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_without_the_option_a_member_throttles_and_all_three_name_the_option() {
     simulate(|world| {
         let (star, ada, bob) = two_members(world, &["--external", "/ip4/10.0.0.1/tcp/4001"]);
         send_file(world, ada, bob, LARGE_FILE_BYTES);
@@ -297,17 +299,29 @@ fn without_the_option_a_contact_is_not_served() {
     });
 }
 
+/// Starts the nodes of [`without_owner`], a member of another room and a guest, and checks whom the guest reaches.
+fn with_guest(world: &mut World) -> (Star, [MachineId; 4]) {
+    let (mut star, [ada, bob], invitation) = without_owner(world);
+    let to_attic = invite(world, star.relay, "attic");
+    let cy = star.add_member(world, "cy", &to_attic);
+    let guest = star.add(world, "guest", &invitation);
+    world.run_for(seconds(10));
+    assert!(!has_reservation(world, guest));
+    assert!(!star.connects(world, guest, cy));
+    assert!(star.connects(world, guest, bob));
+    (star, [ada, bob, cy, guest])
+}
+
 #[test]
-fn an_invitation_gives_a_small_circuit_to_its_room_until_an_owner_lists_the_holder() {
+fn an_invitation_gives_a_circuit_only_to_its_room() {
+    simulate(|world| _ = with_guest(world));
+}
+
+#[test]
+#[ignore = "slow, so the gate runs it"]
+fn thorough_an_invitation_gives_a_small_circuit_to_its_room_until_an_owner_lists_the_holder() {
     simulate(|world| {
-        let (mut star, [ada, bob], invitation) = without_owner(world);
-        let to_attic = invite(world, star.relay, "attic");
-        let cy = star.add_member(world, "cy", &to_attic);
-        let guest = star.add(world, "guest", &invitation);
-        world.run_for(seconds(10));
-        assert!(!has_reservation(world, guest));
-        assert!(!star.connects(world, guest, cy));
-        assert!(star.connects(world, guest, bob));
+        let (star, [ada, bob, cy, guest]) = with_guest(world);
 
         // The guest accepts the files of members. Each circuit carries only a part, and then the quota ends.
         send_file(world, bob, guest, 16 * MIB);

@@ -16,7 +16,7 @@ use crate::{
         follow_with, gaps, indices, kill, lines, meet, restart, separate, stored, wait_until_stored,
     },
     room::{DISK, MEMORY, Member, ROOM, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 const MISSED: usize = 60;
@@ -119,7 +119,7 @@ fn leaving_the_room_leaves_the_hole_open() {
 
 #[test]
 fn a_stored_hole_stays_open_for_a_reader_that_is_back_before_the_neighbours() {
-    for read in [0, 1] {
+    for read in variants([0, 1]) {
         simulate(|world| {
             let mut scene = CatchingUp::new(world, read);
             scene.restart_alone(world);
@@ -194,7 +194,7 @@ fn a_restart_leaves_the_hole_at_the_end_of_a_run_open() {
 
 #[test]
 fn a_new_reader_is_notified_of_the_losses_of_an_author_that_was_out_of_reach_since_before_it_began() {
-    for (has_crashed, gap) in [(true, UnknownGap), (false, Gap(1))] {
+    for (has_crashed, gap) in variants([(true, UnknownGap), (false, Gap(1))]) {
         simulate(|world| {
             let [ada, bob, cy] = public_room(world, [DIRECT; 3]);
             separate(world, &ada, &bob);

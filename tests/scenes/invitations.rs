@@ -7,7 +7,7 @@ use warren_sim::{
 
 use crate::{
     room::{MEMORY, Member, ROOM, private_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 /// Makes an invitation with these terms, and gives the members a moment to learn of it.
@@ -50,7 +50,9 @@ fn entry(world: &mut World, viewer: &Member, node: &Member) -> Value {
 
 #[test]
 fn holders_of_an_invitation_for_one_device_read_nothing_until_an_owner_admits_one() {
-    for terms in [json!({"once": true}), json!({"once": true, "role": "owner"}), json!({"as": "cy/pc"})] {
+    for terms in
+        variants([json!({"once": true}), json!({"once": true, "role": "owner"}), json!({"as": "cy/pc"})])
+    {
         simulate(|world| {
             let [owner, member] = private_room(world, [MEMORY, MEMORY]);
             let invitation = invite(world, &owner, terms.clone());
@@ -128,7 +130,7 @@ fn a_device_that_has_not_heard_of_its_removal_returns_by_an_invitation_for_one_d
 
 #[test]
 fn a_jump_of_the_clocks_closes_no_invitation() {
-    for is_shared in [false, true] {
+    for is_shared in variants([true, false]) {
         simulate(|world| {
             let [owner, member] = private_room(world, [MEMORY, MEMORY]);
             let invitation = invite(world, &owner, json!({"validFor": "10min"}));

@@ -120,7 +120,8 @@ fn a_reader_gets_a_message_in_order_that_has_filled_a_hole_after_a_few_runs() {
 
 /// The three cases share one test, since it is costly to start the author so often.
 #[test]
-fn with_more_runs_than_a_cursor_holds_each_message_is_read_once_or_counted_once() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_with_more_runs_than_a_cursor_holds_each_message_is_read_once_or_counted_once() {
     simulate(|world| {
         let scene = Scene::new(world, MANY_RUNS, 3);
         let mut numbers = scene.read_late_runs(world);

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use warren_base::testing::effort;
 use warren_sim::{CrashPoint, Follower, MachineId, MqttId, MqttMessage, Request, World, serde_json::json};
 
 use crate::{
@@ -208,7 +209,7 @@ fn each_reading_and_each_command_arrives_once_through_power_cuts_at_either_end()
     simulate(|world| {
         let mut fleet = Fleet::new(world, &["attic", "cellar"]);
         let mut traffic = Traffic::new(world);
-        for _ in 0..24 {
+        for _ in 0..effort(6, 24) {
             traffic.disturb(world, &mut fleet);
         }
         traffic.end_faults(world, &mut fleet);
@@ -358,7 +359,7 @@ fn a_leaf_gets_no_old_command_with_qos_0_whatever_its_clock_shows() {
         let client = fleet.connect_mqtt(world, OWNER);
         let outages =
             [Outage::Cut, Outage::LeavesPaused, Outage::LeavesOff, Outage::HubRestart, Outage::HubPaused];
-        for (round, outage) in outages.into_iter().enumerate() {
+        for (round, outage) in outages.into_iter().take(effort(2, outages.len())).enumerate() {
             let command = |world: &mut World, number: usize, qos: u8, is_retained: bool| {
                 let payload = format!("{round} {number}");
                 world.mqtt_publish(

@@ -38,6 +38,7 @@ mod topology;
 mod upgrades;
 mod wrong_clocks;
 
+use warren_base::testing::effort;
 use warren_sim::World;
 
 /// Runs a test in a new world. `WARREN_SEEDS=0..20` repeats it with other delays and other orders of the threads.
@@ -45,4 +46,9 @@ fn simulate(test: impl Fn(&mut World) + Sync) {
     for seed in warren_sim::seeds(0..1) {
         warren_sim::simulate(env!("CARGO_BIN_EXE_warren"), seed, &test);
     }
+}
+
+/// Returns the variants of a costly scene: all of them for `.ci/gate`, and otherwise only the first.
+fn variants<T, const N: usize>(all: [T; N]) -> impl Iterator<Item = T> {
+    all.into_iter().take(effort(1, N))
 }

@@ -7,7 +7,7 @@ use warren_sim::{MqttId, MqttMessage, World};
 use crate::{
     numbered::{link_down, meet},
     room::{ROOM, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 const BROKER: &[&str] = &["--no-remember", "--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM, "--mqtt-public"];
@@ -30,7 +30,7 @@ fn receive(world: &mut World, client: MqttId, index: usize) -> (Duration, Durati
 
 #[test]
 fn an_outage_ages_a_message_and_a_wrong_clock_does_not() {
-    for skews in [[0, 0], [40, 0], [0, 40], [3600, 0], [0, 3600]] {
+    for skews in variants([[0, 3600], [3600, 0], [0, 40], [40, 0], [0, 0]]) {
         simulate(|world| {
             let [ada, bob] = public_room(world, [BROKER; 2]);
             for (member, skew) in [&ada, &bob].into_iter().zip(skews) {

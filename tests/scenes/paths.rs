@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use warren_base::testing::effort;
 use warren_sim::{Link, MachineId, World, serde_json::json};
 
 use crate::{room::seconds, simulate};
@@ -113,7 +114,7 @@ fn a_tunnel_leaves_quic_when_udp_is_throttled_on_the_way_in() {
 #[test]
 fn a_tunnel_leaves_quic_when_large_datagrams_vanish_on_the_way_in() {
     // It depends on the seed whether small packets are acknowledged while the connection is on trial.
-    for seed in warren_sim::seeds(0..6) {
+    for seed in warren_sim::seeds(0..effort(1, 6)) {
         warren_sim::simulate(env!("CARGO_BIN_EXE_warren"), seed, |world| {
             recovers_from(world, |link| link.largest_datagram = 1172)
         });

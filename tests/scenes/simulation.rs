@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use warren_base::testing::effort;
 use warren_sim::{CrashPoint, Errno, MqttMessage, World, in_virtual_time, serde_json::json};
 
 use crate::{
@@ -37,7 +38,7 @@ fn hash_of_run(seed: u64) -> u64 {
 fn a_seed_gives_the_same_run_each_time_also_under_load() {
     // The runs compete with each other for the processors.
     let hashes: BTreeSet<u64> = thread::scope(|scope| {
-        let runs: Vec<_> = (0..10).map(|_| scope.spawn(|| hash_of_run(1))).collect();
+        let runs: Vec<_> = (0..effort(3, 10)).map(|_| scope.spawn(|| hash_of_run(1))).collect();
         runs.into_iter().map(|run| run.join().expect("the run passes")).collect()
     });
     assert_eq!(hashes.len(), 1, "{hashes:x?}");

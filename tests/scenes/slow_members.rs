@@ -9,6 +9,7 @@ use crate::{
     room::{MEMORY, seconds},
     simulate,
     topology::{linked_room, start_linked},
+    variants,
 };
 
 const LARGE: &[&str] = &["--no-remember", "--keep-bytes", "64M"];
@@ -68,10 +69,10 @@ fn messages_are_not_confirmed_if_the_history_has_dropped_them_meanwhile() {
 
 #[test]
 fn members_catch_up_over_a_link_of_64_kilobits() {
-    // The links that end at member 1 are slow: one such link, two of them, and one with another member behind it.
+    // The links that end at member 1 are slow: one such link with another member behind it, one without, and two of them.
     let topologies: [&[[usize; 2]]; 3] =
-        [&[[0, 2], [0, 1], [2, 3]], &[[0, 2], [0, 1], [2, 1], [2, 3]], &[[0, 2], [0, 1], [1, 3]]];
-    for links in topologies {
+        [&[[0, 2], [0, 1], [1, 3]], &[[0, 2], [0, 1], [2, 3]], &[[0, 2], [0, 1], [2, 1], [2, 3]]];
+    for links in variants(topologies) {
         simulate(|world| {
             let members = linked_room(world, &[LARGE; 4], links, false);
             let followers: Vec<_> = members[1..].iter().map(|member| member.follow(world)).collect();

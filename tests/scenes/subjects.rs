@@ -65,7 +65,8 @@ fn read(world: &mut World, member: &Member, field: Option<&str>) -> Vec<String> 
 }
 
 #[test]
-fn an_old_history_with_holes_is_indexed_across_power_cuts_and_reads_as_before() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_an_old_history_with_holes_is_indexed_across_power_cuts_and_reads_as_before() {
     simulate(|world| {
         let [ada, bob] = private_room(world, [DISK; 2]);
         for number in 0..MESSAGES {

@@ -13,7 +13,7 @@ use crate::{
         follow_with, indices, kill, lines, meet, restart, separate, wait_until_stored,
     },
     room::{DISK, MEMORY, Member, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 // Errors of clocks, in seconds.
@@ -210,7 +210,7 @@ fn a_lost_run_is_a_gap_although_the_clock_has_jumped_ahead_before_its_end() {
 
 #[test]
 fn two_runs_whose_confirmed_clocks_are_years_apart_are_in_order_around_a_lost_and_an_empty_run() {
-    for lost in [None, Some(0), Some(1)] {
+    for lost in variants([Some(1), Some(0), None]) {
         simulate(|world| {
             let [ada, bob, cy] = public_room(world, [DIRECT; 3]);
             let follower = follow_with(world, &bob, json!({}));

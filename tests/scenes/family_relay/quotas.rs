@@ -166,7 +166,8 @@ fn a_throttled_transfer_names_the_quota_and_shows_its_progress_at_both_ends() {
 }
 
 #[test]
-fn a_new_contact_of_the_relay_loses_its_quota_at_once() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_new_contact_of_the_relay_loses_its_quota_at_once() {
     simulate(|world| {
         let mut star = Star::around_member(world, &["--external", "/ip4/10.0.0.1/tcp/4001"]);
         let invitation = invite(world, star.relay, ROOM);

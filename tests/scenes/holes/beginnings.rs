@@ -14,6 +14,7 @@ use crate::{
     room::{MEMORY, Member, public_room, seconds},
     simulate,
     topology::linked_room,
+    variants,
 };
 
 /// A history for fewer than [`MANY`] messages.
@@ -77,7 +78,7 @@ fn evicted_messages_are_a_gap_that_only_a_newcomer_cannot_count() {
 
 #[test]
 fn evicted_messages_are_no_gap_if_a_later_one_is_older_than_the_reader() {
-    for is_newcomer in [false, true] {
+    for is_newcomer in variants([true, false]) {
         simulate(|world| {
             assert_eq!(CutOff::new(world, SMALL, [MANY, 1], is_newcomer).meet(world), [Line(MANY)]);
         });
@@ -132,7 +133,7 @@ fn with_lost_run(world: &mut World, is_newcomer: bool, has_crashed: bool) -> Cut
 
 #[test]
 fn a_run_that_its_author_has_lost_is_a_gap() {
-    for (is_newcomer, has_crashed) in [(false, false), (false, true), (true, false), (true, true)] {
+    for (is_newcomer, has_crashed) in variants([(false, false), (false, true), (true, false), (true, true)]) {
         simulate(|world| {
             let gap = if is_newcomer || has_crashed { UnknownGap } else { Gap(2) };
             let read = with_lost_run(world, is_newcomer, has_crashed).meet(world);
@@ -143,7 +144,7 @@ fn a_run_that_its_author_has_lost_is_a_gap() {
 
 #[test]
 fn a_lost_run_is_no_gap_if_it_had_ended_before_the_reader_began() {
-    for is_newcomer in [false, true] {
+    for is_newcomer in variants([false, true]) {
         simulate(|world| {
             let mut scene = with_lost_run(world, is_newcomer, false);
             scene.readers.present.disconnect(world);
@@ -155,7 +156,7 @@ fn a_lost_run_is_no_gap_if_it_had_ended_before_the_reader_began() {
 
 #[test]
 fn a_gap_counts_no_message_from_before_the_time_at_which_its_reader_began() {
-    for after in [0, MANY] {
+    for after in variants([MANY, 0]) {
         simulate(|world| {
             let [ada, bob] = public_room(world, [MEMORY, &["--no-remember", "--keep-bytes", SMALL]]);
             let mut author = Author::new(&ada, 2000);
@@ -224,7 +225,7 @@ impl OldRun {
 
 #[test]
 fn a_message_that_is_too_old_for_a_newcomer_is_no_gap() {
-    for (sleeps, restarts) in [(false, false), (true, false), (false, true)] {
+    for (sleeps, restarts) in variants([(false, false), (true, false), (false, true)]) {
         simulate(|world| {
             let OldRun { ada, cy, mut author, mut readers, .. } = OldRun::new(world, sleeps);
             if restarts {
@@ -239,7 +240,7 @@ fn a_message_that_is_too_old_for_a_newcomer_is_no_gap() {
 
 #[test]
 fn a_newcomer_that_hears_of_an_old_run_waits_for_the_messages_that_only_its_author_has() {
-    for restarts in [false, true] {
+    for restarts in variants([false, true]) {
         simulate(|world| {
             let OldRun { ada, bob, cy, mut author, mut readers } = OldRun::new(world, false);
             author.publish(world, 4);

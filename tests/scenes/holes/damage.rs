@@ -11,7 +11,7 @@ use crate::{
         gaps, has_fault, indices, kill, lines, meet, separate, stored, wait_until_stored,
     },
     room::{DISK, Member, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 const PAGE_BYTES: usize = 4096;
@@ -100,7 +100,7 @@ fn a_reader_gets_each_message_once_although_its_disk_was_away() {
 
 #[test]
 fn a_member_gets_the_queue_that_it_has_asked_for_while_the_disk_was_away() {
-    for starts_without in [false, true] {
+    for starts_without in variants([false, true]) {
         simulate(|world| {
             let ([ada, bob], mut author, _follower) = pair(world);
             separate(world, &ada, &bob);
@@ -123,8 +123,9 @@ fn a_member_gets_the_queue_that_it_has_asked_for_while_the_disk_was_away() {
 
 #[test]
 fn a_damaged_page_costs_a_member_only_its_messages() {
-    // The roots of the schema, the books, the messages, an index and the runs. `None` is the leaf of a queued message.
-    for root in [Some(0), Some(2), Some(3), Some(7), Some(15), None] {
+    // `None` is the leaf of a queued message. The others are the roots of the schema, the books, the messages, an
+    // index and the runs.
+    for root in variants([None, Some(0), Some(2), Some(3), Some(7), Some(15)]) {
         simulate(|world| {
             let ([ada, bob], mut author, follower) = pair(world);
             separate(world, &ada, &bob);

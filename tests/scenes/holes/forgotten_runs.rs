@@ -31,7 +31,9 @@ fn publish_in_runs(world: &mut World, author: &mut Author, runs: usize) {
 }
 
 #[test]
-fn messages_of_runs_that_a_disk_has_forgotten_do_not_come_twice_and_those_of_an_absent_author_still_come() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_messages_of_runs_that_a_disk_has_forgotten_do_not_come_twice_and_those_of_an_absent_author_still_come()
+ {
     simulate(|world| {
         let disk = [DIRECT, DISK, &["--sync", "lazy"]].concat();
         let small_disk = [&disk[..], &["--keep-disk", "1M"]].concat();

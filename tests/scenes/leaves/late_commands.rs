@@ -7,12 +7,12 @@ use super::site::{REMEMBER, Site, read_until, retain, send};
 use crate::{
     numbered::{link_down, meet, restart},
     room::{Member, private_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 #[test]
 fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
-    for is_leaf_online in [true, false] {
+    for is_leaf_online in variants([true, false]) {
         simulate(|world| {
             let [hub, member] = private_room(world, [REMEMBER; 2]);
             let site = Site::with_hub(world, hub);

@@ -10,7 +10,7 @@ use warren_sim::{Follower, MqttMessage, World, serde_json::json};
 use crate::{
     courier::restart,
     room::{DISK, Member, ROOM, private_room, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 const DAY: Duration = seconds(24 * 60 * 60);
@@ -77,9 +77,11 @@ fn invite(world: &mut World, inviter: &Member, role: &str, name: &str, options: 
 
 #[test]
 fn queued_messages_outlast_keep_with_and_without_disks_and_expire_after_their_delivery() {
-    for (sensor_options, collector_options) in
-        [(SHORT_ON_DISK, SHORT_ON_DISK), (SHORT_IN_MEMORY, SHORT_ON_DISK), (SHORT_ON_DISK, SHORT_IN_MEMORY)]
-    {
+    for (sensor_options, collector_options) in variants([
+        (SHORT_ON_DISK, SHORT_ON_DISK),
+        (SHORT_IN_MEMORY, SHORT_ON_DISK),
+        (SHORT_ON_DISK, SHORT_IN_MEMORY),
+    ]) {
         simulate(|world| {
             let [collector, sensor] = private_room(world, [collector_options, sensor_options]);
             world.stop(collector.machine);

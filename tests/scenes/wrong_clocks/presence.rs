@@ -6,11 +6,11 @@ use super::{HOUR, YEAR, set_clock};
 use crate::{
     numbered::{DIRECT, kill},
     room::{Member, ROOM, private_room, public_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 const ERRORS: [[i64; 4]; 4] =
-    [[0, HOUR, HOUR, HOUR], [0, 0, 0, YEAR], [0, 8 * HOUR, YEAR, 2 * YEAR], [YEAR, 0, 8 * HOUR, HOUR]];
+    [[YEAR, 0, 8 * HOUR, HOUR], [0, HOUR, HOUR, HOUR], [0, 0, 0, YEAR], [0, 8 * HOUR, YEAR, 2 * YEAR]];
 
 /// Starts the members again in a row, with their clocks so many seconds ahead.
 fn restart_in_row(world: &mut World, members: &[Member; 4], errors: [i64; 4]) {
@@ -73,7 +73,7 @@ fn check_presence(world: &mut World, members: [Member; 4], errors: [i64; 4]) {
 
 #[test]
 fn members_of_a_public_room_are_listed_until_they_die_and_the_questions_end() {
-    for errors in ERRORS {
+    for errors in variants(ERRORS) {
         simulate(|world| {
             let members = public_room(world, [DIRECT; 4]);
             check_presence(world, members, errors);
@@ -83,7 +83,7 @@ fn members_of_a_public_room_are_listed_until_they_die_and_the_questions_end() {
 
 #[test]
 fn members_of_a_private_room_are_listed_until_they_die_and_the_questions_end() {
-    for errors in ERRORS {
+    for errors in variants(ERRORS) {
         simulate(|world| {
             let mut members = private_room(world, [DIRECT; 4]);
             // The invitation will have expired by some of the clocks. So the owner's roster has to reach all members first,

@@ -6,7 +6,7 @@ use super::{DAY, EXPIRY_ROUND, SHORT_ON_DISK, assert_reads, connect, figure, inv
 use crate::{
     courier::restart,
     room::{DISK, Member, ROOM, private_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 /// Returns an owner, a member and a keeper.
@@ -25,7 +25,7 @@ fn outbox_length(world: &mut World, member: &Member) -> usize {
 /// The long queue takes several exchanges.
 #[test]
 fn an_old_queue_passes_through_a_keeper_that_has_forgotten_its_key() {
-    for (count, padding) in [(3, 0), (100, 10_000)] {
+    for (count, padding) in variants([(3, 0), (100, 10_000)]) {
         simulate(|world| {
             let [collector, sensor, keeper] = room_with_keeper(world, DISK);
             world.stop(collector.machine);
@@ -61,7 +61,7 @@ fn an_old_queue_passes_through_a_keeper_that_has_forgotten_its_key() {
 
 #[test]
 fn an_old_line_of_the_outbox_arrives_once_through_a_keeper_and_then_expires_there() {
-    for has_arrived in [true, false] {
+    for has_arrived in variants([false, true]) {
         simulate(|world| {
             let [ada, bob, keeper] = room_with_keeper(world, SHORT_ON_DISK);
             world.stop(keeper.machine);

@@ -6,7 +6,7 @@ use super::{READINGS, assert_reads, connect, figure, invite, listed};
 use crate::{
     courier::restart,
     room::{DISK, Member, ROOM, private_room, seconds},
-    simulate,
+    simulate, variants,
 };
 
 /// One more than a notice has earlier keys.
@@ -22,7 +22,7 @@ fn change_key(world: &mut World, owner: &Member, count: usize) {
 
 #[test]
 fn a_queue_reaches_a_member_that_has_joined_later_or_has_missed_its_key() {
-    for has_joined_later in [true, false] {
+    for has_joined_later in variants([true, false]) {
         simulate(|world| {
             let [owner, sensor, mut collector] = private_room(world, [DISK; 3]);
             world.run_for(seconds(10));
