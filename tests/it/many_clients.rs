@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, os::unix::net::UnixStream, process::Stdio, sync::Arc};
 
 use warren::internal::limits;
+use warren_base::testing::effort;
 use warren_lab::memory_limit::MemoryLimit;
 
 use crate::{
@@ -125,7 +126,7 @@ fn a_filtered_subscriber_resumes_without_a_gap_or_a_repeat() {
     let (mut subscriber, answer) = follow(&path, r#""filter":"wanted/#""#);
     let mut cursor = answer.text("cursor").to_owned();
     let mut random = fastrand::Rng::with_seed(7);
-    for round in 0..20 {
+    for round in 0..effort(8, 20) {
         publish(&mut at_ada, &[("other".to_owned(), "before bob".to_owned())]);
         // Bob's messages are all rejected, so only `position` events advance the cursor for him.
         for _ in 0..random.usize(1..4) {

@@ -7,6 +7,7 @@ use std::{
     thread,
 };
 
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -199,16 +200,17 @@ fn endless_requests_block_nothing() {
             })
         })
         .collect();
-    for n in 0..200 {
+    let lines: u32 = effort(70, 200);
+    for n in 0..lines {
         bob.say(&format!("line {n}"));
     }
-    for n in 0..200 {
+    for n in 0..lines {
         ada.hear(&format!("line {n}"));
     }
     stop.store(true, std::sync::atomic::Ordering::Relaxed);
     let pages: usize = askers.into_iter().map(|asker| asker.join().expect("no panic")).sum();
     assert!(pages > 8, "{pages}");
-    assert_eq!(value(&at, "warren_delivered_messages_total"), 200.0);
+    assert_eq!(value(&at, "warren_delivered_messages_total"), f64::from(lines));
     assert_eq!(value(&at, "warren_dropped_total{queue=\"events\"}"), 0.0);
 }
 

@@ -99,22 +99,24 @@ fn a_line_that_has_left_before_a_crash_arrives_once() {
 
 #[test]
 fn a_line_that_may_have_arrived_is_not_signed_again_for_a_member_without_a_history() {
-    let mut bob = Node::called("bob", &[]);
-    let mut ada = bob.joined_by(Node::called, "ada", &[]);
-    bob.program.signal(Signal::STOP);
-    write(&mut ada, "lobby", "one");
-    let sent = ada.wait("its ID", |event| event.text("event") == "line_state" && event.has("messageId"));
-    let (mut ada, mut eve) =
-        (Node::at_home(&kill(ada), "ada", &[]), Node::called("eve", &["--keep-bytes", "0"]));
-    ada.done("connect", &[("addr", &eve.addr)]);
-    ada.wait("the warning", |event| {
-        event.has("reason") && event.text("reason") == "no member has confirmed it yet"
+    in_virtual_time(|| {
+        let mut bob = Node::called("bob", &[]);
+        let mut ada = bob.joined_by(Node::called, "ada", &[]);
+        bob.program.signal(Signal::STOP);
+        write(&mut ada, "lobby", "one");
+        let sent = ada.wait("its ID", |event| event.text("event") == "line_state" && event.has("messageId"));
+        let (mut ada, mut eve) =
+            (Node::at_home(&kill(ada), "ada", &[]), Node::called("eve", &["--keep-bytes", "0"]));
+        ada.done("connect", &[("addr", &eve.addr)]);
+        ada.wait("the warning", |event| {
+            event.has("reason") && event.text("reason") == "no member has confirmed it yet"
+        });
+        write(&mut ada, "lobby", "two");
+        eve.hear("two");
+        assert!(eve.other_messages().is_empty());
+        let _cy = Node::beside(&ada, "cy", &[]);
+        assert_eq!(delivered(&mut ada, "one").text("messageId"), sent.text("messageId"));
     });
-    write(&mut ada, "lobby", "two");
-    eve.hear("two");
-    assert!(eve.other_messages().is_empty());
-    let _cy = Node::beside(&ada, "cy", &[]);
-    assert_eq!(delivered(&mut ada, "one").text("messageId"), sent.text("messageId"));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::{fs, process::Command};
 
+use warren_base::testing::effort;
+
 use crate::{
     net::{Dir, LOOPBACK, Node, Program, finish, quiet, warren},
     pty::Pty,
@@ -22,6 +24,11 @@ fn listener() -> (Node, String) {
 fn wrap(line: &str, width: usize, mark: &str) -> Vec<String> {
     let parts = line.as_bytes().chunks(width - mark.len());
     parts.map(|part| format!("{mark}{}", String::from_utf8_lossy(part))).collect()
+}
+
+/// The widths at which a mail is wrapped. Steps of 7 still combine each of 4 quote marks with each of 3 line ends.
+fn widths() -> impl Iterator<Item = usize> {
+    (20..=100).step_by(effort(7, 1))
 }
 
 fn marked(text: &str) -> String {
@@ -59,7 +66,7 @@ fn hears_only_the_end(bob: &mut Node) {
 
 /// Pastes a mail at each width, with and without quote marks. `keys` makes keys of its text.
 fn paste_at_every_width(ada: &mut Pty, bob: &mut Node, line: &str, keys: fn(&str) -> String) {
-    for width in 20..=100 {
+    for width in widths() {
         for mark in ["", ["> ", ">> ", "> > ", "    "][width % 4]] {
             let end = ["\r", "\n", "\r\n"][width % 3];
             let mail = format!("{mark}Hi Ada,{end}{}{end}{mark}Bob", wrap(line, width, mark).join(end));
@@ -112,7 +119,7 @@ fn no_program_says_a_secret_in_a_public_room() {
     let mut ada = Node::beside(&bob, "ada", &["--control", &control, "--publish", &line]);
     ada.meets(&bob);
     assert!(ada.event("error").text("message").contains(REFUSED));
-    for width in 20..=100 {
+    for width in widths() {
         let lines = wrap(&line, width, ["", "> ", ">> ", "> > "][width % 4]);
         for text in lines.iter().chain([&lines.join("\r\n")]) {
             assert!(ada.ask("send", &[("text", text)]).text("message").contains(REFUSED), "{text}");

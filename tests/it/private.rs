@@ -124,12 +124,22 @@ fn a_line_that_wakes_a_node_is_not_sent_before_a_peer_has_proven_the_key() {
 ///
 /// The keys and rosters of so many rooms take ten seconds of CPU time, which no real deadline allows for on a busy machine.
 #[test]
-fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all() {
+fn a_node_joins_several_private_rooms_at_once_and_comes_back_into_all() {
+    join_at_once_and_come_back(8);
+}
+
+#[test]
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all() {
+    // One is the lobby.
+    join_at_once_and_come_back(limits::ROOMS - 1);
+}
+
+fn join_at_once_and_come_back(room_count: usize) {
     in_virtual_time(|| {
         let dir = Arc::new(Dir::new());
         let mut ada = node(&dir, "ada", &[]);
-        // One is the lobby.
-        let names: Vec<String> = (1..limits::ROOMS).map(|number| format!("r{number}")).collect();
+        let names: Vec<String> = (1..=room_count).map(|number| format!("r{number}")).collect();
         let invite = |name: &String| ada.done("invite", &[("room", name), ("role", "member")]);
         let lines: Vec<String> =
             names.iter().map(invite).map(|answer| answer.text("invitation").into()).collect();
@@ -138,6 +148,11 @@ fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all(
             options.extend(ways.iter().flat_map(|way| ["--room", way]));
             let mut bob = node(&dir, "bob", &options);
             for node in [&mut bob, &mut ada] {
+                for name in &names {
+                    node.wait(name, |event| {
+                        event.text("event") == "member_joined" && event.text("room") == name
+                    });
+                }
                 until("a member in each room", || {
                     let rooms = node.done("rooms", &[]).list("rooms");
                     (rooms.iter().filter(|room| !room.list("members").is_empty()).count() == names.len())

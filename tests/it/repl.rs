@@ -7,6 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_sim::in_virtual_time;
+
 use crate::net::{Dir, LOOPBACK, Node, Program, until};
 
 /// A node for people, with the address at which it listens.
@@ -114,26 +116,28 @@ fn help_names_every_command() {
 
 #[test]
 fn an_invalid_line_is_quoted_and_the_chat_goes_on() {
-    let dir = Dir::new();
-    let (mut ada, _) = person(&dir, "ada", &[]);
-    for (line, part) in [
-        (&b"/dance\n"[..], "/dance"),
-        (b"/join two words\n", "two words"),
-        (b"/join\n", "/join"),
-        (b"/connect nowhere\n", "nowhere"),
-        (b"/leave\n", "/leave ROOM"),
-        (b"/nick \x07\n", "leave it out"),
-        (b"/leave attic\n", "attic"),
-        (b"\xff\xfe\n", "UTF-8"),
-        (b"for the other room\n", "was not joined"),
-        (b"/join lobby\nis anybody here?\n", "nobody else"),
-        (&[vec![b'x'; 300_000], b"\n".to_vec()].concat(), "bytes"),
-    ] {
-        ada.write(line);
-        assert!(ada.line_with(part).starts_with("! "), "{part}");
-    }
-    ada.write("\n   \n/rooms\n");
-    ada.line_with("lobby");
+    in_virtual_time(|| {
+        let dir = Dir::new();
+        let (mut ada, _) = person(&dir, "ada", &[]);
+        for (line, part) in [
+            (&b"/dance\n"[..], "/dance"),
+            (b"/join two words\n", "two words"),
+            (b"/join\n", "/join"),
+            (b"/connect nowhere\n", "nowhere"),
+            (b"/leave\n", "/leave ROOM"),
+            (b"/nick \x07\n", "leave it out"),
+            (b"/leave attic\n", "attic"),
+            (b"\xff\xfe\n", "UTF-8"),
+            (b"for the other room\n", "was not joined"),
+            (b"/join lobby\nis anybody here?\n", "nobody else"),
+            (&[vec![b'x'; 300_000], b"\n".to_vec()].concat(), "bytes"),
+        ] {
+            ada.write(line);
+            assert!(ada.line_with(part).starts_with("! "), "{part}");
+        }
+        ada.write("\n   \n/rooms\n");
+        ada.line_with("lobby");
+    });
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::{fs, os::unix::fs::MetadataExt, sync::Arc};
 
-use crate::net::{Dir, Ended, Json, LOOPBACK, Node, Program, finish};
+use warren_base::testing::effort;
+
+use crate::net::{Dir, Ended, Json, LOOPBACK, Node, Program, finish, object};
 
 /// For commands with numbers and flags.
 fn ask(node: &mut Node, cmd: &str, fields: &str) -> Json {
@@ -185,18 +187,22 @@ fn an_export_saves_attachments_under_safe_names_and_reports_missing_ones() {
 fn a_count_beyond_one_page_lists_each_message_once() {
     let dir = Arc::new(Dir::new());
     let mut ada = alone(&dir, &["--history", &dir.path("history")]);
-    let lines: Vec<String> = (0..2600).map(|number| format!("line {number}")).collect();
+    // A page has 1000 messages. The attachment is on the second page from the end.
+    let total: usize = effort(1200, 2600);
+    let before_attachment = effort(100, 1300);
+    let partial_count = effort(1050, 2150);
+    let lines: Vec<String> = (0..total).map(|number| format!("line {number}")).collect();
     for (number, batch) in lines.chunks(100).enumerate() {
         ada.done("send_lines", &[("text", &batch.join("\n"))]);
-        if number == 12 {
+        if (number + 1) * 100 == before_attachment {
             attach(&mut ada, "line.txt", &["between"]);
         }
     }
     let mut expected = lines.clone();
-    expected.insert(1300, "line.txt".into());
-    for (count, listed) in [("1000", 1000), ("2150", 2150), ("100000", 2601)] {
+    expected.insert(before_attachment, "line.txt".into());
+    for (count, listed) in [(1000, 1000), (partial_count, partial_count), (100_000, total + 1)] {
         for (command, words) in [("history", &[][..]), ("search", &["line"])] {
-            let ended = shell(&dir, command, &[&["--count", count], words].concat());
+            let ended = shell(&dir, command, &[&["--count", &count.to_string()], words].concat());
             let printed: Vec<&str> = ended.stdout.lines().filter(|line| !line.starts_with('(')).collect();
             assert_eq!(printed.len(), listed, "{command} {count}: {}", ended.stderr);
             for (line, text) in printed.iter().zip(&expected[expected.len() - listed..]) {
@@ -204,13 +210,16 @@ fn a_count_beyond_one_page_lists_each_message_once() {
             }
         }
     }
-    let answer = Json::parse(&shell(&dir, "history", &["--json", "--count", "1501"]).stdout);
-    assert_eq!(texts(&answer.list("messages")), lines[1100..]);
-    assert_eq!(answer.list("large")[0].number("index"), 200.0);
+    let count = effort(1150, 1500);
+    let first = total - count;
+    let answer =
+        Json::parse(&shell(&dir, "history", &["--json", "--count", &(count + 1).to_string()]).stdout);
+    assert_eq!(texts(&answer.list("messages")), lines[first..]);
+    assert_eq!(answer.list("large")[0].number("index"), (before_attachment - first) as f64);
 
-    ada.program.write("{\"slash\":\"/history --count 1500\",\"id\":\"chat\"}\n");
+    ada.program.write(object(&[("slash", &format!("/history --count {count}")), ("id", "chat")]));
     let shown = ada.wait("the list", |event| event.text("id") == "chat");
-    assert_eq!(shown.text("shown").lines().skip(1).count(), 1500);
+    assert_eq!(shown.text("shown").lines().skip(1).count(), count);
     ada.program.write("{\"slash\":\"/history --count 5001\",\"id\":\"more\"}\n");
     assert!(
         ada.wait("the refusal", |event| event.text("id") == "more").text("message").contains("at most 5000")

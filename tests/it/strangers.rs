@@ -45,6 +45,7 @@ use warren::internal::{
     envelope::{Body, seal},
     limits,
 };
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time_with_all_addresses;
 
 use crate::net::Node;
@@ -55,9 +56,6 @@ const ROOM: &str = "lobby";
 
 /// Hostile networks.
 const NETWORKS: u8 = 16;
-
-/// What each of them tries to hold.
-const EACH: u8 = 10;
 
 const NEWCOMERS: u8 = 10;
 
@@ -144,8 +142,11 @@ fn made_up_member(addr: &str) -> Vec<u8> {
 fn besiege(all: u32, hold: impl AsyncFn(Ipv4Addr) -> io::Result<BoxFuture<'static, io::Result<()>>>) {
     with_node(|| {
         let holding = Cell::new(0);
-        let strangers =
-            (0..NETWORKS).flat_map(|n| (1..=EACH).map(move |host| Ipv4Addr::new(203, 10, n, host)));
+        // Together, the networks try to hold more than the node has.
+        let hosts_per_network = effort(7, 10);
+        assert!(u32::from(NETWORKS * hosts_per_network) > all);
+        let strangers = (0..NETWORKS)
+            .flat_map(|n| (1..=hosts_per_network).map(move |host| Ipv4Addr::new(203, 10, n, host)));
         let strangers = strangers.map(|from| Box::pin(insist(from, &hold, &holding)));
         let newcomers = async {
             while holding.get() < all {

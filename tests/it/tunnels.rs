@@ -188,32 +188,78 @@ fn a_peer_that_does_not_answer_in_time_is_named_in_place_of_the_local_node() {
     assert!(status.stderr.contains(&format!("warren: {peer} has not answered within 1s")), "{status:?}");
 }
 
+/// Returns a script that hangs, and whose child's process ID is then in the file `pid`.
+fn hanging_script(dir: &Dir) -> String {
+    format!("sleep 999 & echo $! >{}; wait", dir.path("pid"))
+}
+
+/// Returns the process ID that [`hanging_script`] has written.
+fn hanging_child(dir: &Dir) -> Option<u32> {
+    fs::read_to_string(dir.path("pid")).ok()?.trim().parse().ok()
+}
+
+fn until_ended(pid: u32) {
+    let path = format!("/proc/{pid}/cmdline");
+    until("the end of the command's child", || fs::read(&path).unwrap_or_default().is_empty().then_some(()));
+}
+
+#[test]
+fn a_command_that_takes_too_long_is_killed_with_its_child() {
+    let mut ada = Machine::start("ada", "");
+    let pi = Machine::beside(&mut ada, "pi", "");
+    let mut server = pi.spawn(&["serve", "sh", "--timeout", "1", "--from", &ada.node.peer, "--", "sh"]);
+    server.line_with("serving");
+    let ask = |script: &str| ada.run(&["ask", &pi.node.peer, "sh"], script);
+    // On a busy machine, the time may be over before the script has started its child.
+    let (ended, child) = until("a script that hangs", || {
+        let ended = ask(&hanging_script(&pi.dir));
+        Some((ended, hanging_child(&pi.dir)?))
+    });
+    assert_fails(&ended, "longer than --timeout allows");
+    until_ended(child);
+    until("the next answer", || (ask("echo next").stdout == "next\n").then_some(()));
+}
+
 #[test]
 fn a_command_that_hangs_floods_or_dies_costs_only_its_own_request() {
     let mut ada = Machine::start("ada", "");
     let pi = Machine::beside(&mut ada, "pi", "");
-    let mut server = pi.spawn(&["serve", "sh", "--timeout", "10", "--from", &ada.node.peer, "--", "sh"]);
+    let mut server = pi.spawn(&["serve", "sh", "--timeout", "600", "--from", &ada.node.peer, "--", "sh"]);
     server.line_with("serving");
-    let (control, peer) = (ada.dir.path("control"), &pi.node.peer);
+    let peer = &pi.node.peer;
     let ask = |script: &str| ada.run(&["ask", peer, "sh"], script);
-    let mut hanging = Program::start("hanging", &ada.dir, &["ask", "--control", &control, peer, "sh"]);
-    hanging.write(format!("sleep 99 & echo $! >{}; wait", pi.dir.path("pid")));
+    let mut hanging = ada.spawn(&["ask", "--timeout", "600", peer, "sh"]);
+    hanging.write(hanging_script(&pi.dir));
     hanging.close_input();
+    let child = until("the command's child", || hanging_child(&pi.dir));
     assert_fails(&ask("yes"), "at most 1048576 bytes");
     assert_fails(&ask("echo half; kill -9 $$"), "signal 9");
     assert_fails(&ask("exit 3"), "status 3");
     assert_fails(&ask(&"#".repeat(1024 * 1024 + 1)), "standard input");
     assert_eq!(ask("echo $WARREN_PEER").stdout.trim(), ada.node.peer);
-    assert_eq!(hanging.ends_within(PATIENCE), Some(1));
-    assert!(hanging.log().contains("--timeout"), "{}", hanging.log());
-    let child = format!("/proc/{}/cmdline", fs::read_to_string(pi.dir.path("pid")).expect("written").trim());
-    until("the end of the command's child", || fs::read(&child).unwrap_or_default().is_empty().then_some(()));
     // A caller that leaves takes its command along.
     assert!(ada.run(&["ask", "--timeout", "2", peer, "sh"], "sleep 99").code != Some(0));
     server.until_logged("the caller has left");
+    drop(hanging);
+    until_ended(child);
     server.signal(rustix::process::Signal::TERM);
     assert_eq!(server.ends_within(PATIENCE), Some(0));
-    assert_fails(&ask("true"), "not served");
+}
+
+/// The caller first waits for a successor of the server.
+#[test]
+fn a_request_is_denied_after_its_server_has_stopped() {
+    in_virtual_time(|| {
+        let mut ada = Machine::start("ada", "");
+        let pi = Machine::beside(&mut ada, "pi", "");
+        let mut server = pi.spawn(&["serve", "sh", "--from", &ada.node.peer, "--", "sh"]);
+        server.line_with("serving");
+        let ask = || ada.run(&["ask", &pi.node.peer, "sh"], "true");
+        assert_eq!(ask().code, Some(0));
+        server.signal(rustix::process::Signal::TERM);
+        assert_eq!(server.ends_within(PATIENCE), Some(0));
+        assert_fails(&ask(), "not served");
+    });
 }
 
 #[test]

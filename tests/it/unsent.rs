@@ -12,6 +12,7 @@ use std::{
 
 use libp2p::PeerId;
 use rustix::process::Signal;
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -119,7 +120,7 @@ fn a_message_is_stored_just_after_a_search_has_met_damage() {
     let dir = Arc::new(Dir::new());
     let options = ["--no-stdin", "--history", &dir.path("history")];
     let mut ada = Machine::start_in(&dir, &options);
-    let input: String = (0..1500).map(|number| format!("word {number}\n")).collect();
+    let input: String = (0..effort(600, 1500)).map(|number| format!("word {number}\n")).collect();
     assert_eq!(with_input(&dir, &["pub", "--queue", "lobby"], &input).0, Some(0));
     ada.stop();
     let path = dir.path("history/history.db");
@@ -246,7 +247,7 @@ fn piped_lines_wait_for_a_member_and_keep_their_order() {
     let mut bob = Node::start("bob", &["--room", "den"]);
     let invitation = bob.invitation("family");
     for (option, room) in [("den", "den"), (invitation.as_str(), "family")] {
-        let lines: Vec<String> = (0..300).map(|number| format!("{room} {number}")).collect();
+        let lines: Vec<String> = (0..effort(150, 300)).map(|number| format!("{room} {number}")).collect();
         let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
         let (code, shown, said) = with_input(&Dir::new(), &words, &lines.join("\n"));
         assert_eq!(code, Some(0), "{shown} {said}");
@@ -264,7 +265,8 @@ fn piped_lines_wait_for_the_next_member_if_the_last_one_leaves() {
     let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", "den"]].concat();
     let mut chat = Program::start("chat", &dir, &words);
     let addr = chat.line_with("listening on ").rsplit(' ').next().expect("an address").to_owned();
-    chat.write("a line\n".repeat(2000));
+    // The chat has up to 128 lines in flight.
+    chat.write("a line\n".repeat(effort(500, 2000)));
     bob.hear("a line");
     bob.done("leave", &[("room", "den")]);
     chat.line_with(" left den");
@@ -305,28 +307,43 @@ fn piped_commands_and_invitations_stay_text() {
     assert_eq!(chat.log().matches("--piped-commands").count(), 1);
 }
 
-#[test]
-fn piped_lines_for_other_readers_reach_no_room() {
+/// Pipes lines for other readers into a chat in `room`, which is `lobby`, the public `den` or the private `work`.
+fn assert_lines_for_other_readers_reach_no_room(room: &str) {
     let mut bob = Node::start("bob", &["--room", "lobby", "--room", "den", "--room", "square"]);
     let public = bob.done("invite", &[("room", "square")]).text("invitation").to_owned();
     let private = bob.invitation("family");
     let work = bob.invitation("work");
     let quoted_start = format!("> {}", &private[..30]);
     let choices = ["/join square", "/private family", "/leave", &public, &private, &quoted_start];
-    for (option, room) in [("lobby", "lobby"), ("den", "den"), (work.as_str(), "work")] {
-        for choice in choices {
-            let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
-            // The lobby is also guarded after the first message.
-            let first = if room == "lobby" && choice != "/leave" { "for all" } else { "/nick eve" };
-            let input = format!("/msg bob the PIN\n{first}\n{choice}\nthe PIN\n");
-            let (code, _, said) = with_input(&Dir::new(), &words, &input);
-            let failure = "2 lines of standard input, first line 1; the rest of the input was not read";
-            assert!(code == Some(1) && said.contains(failure), "{choice} in {room}: {said}");
-            let message = bob.event("message");
-            assert_eq!((message.text("room"), message.text("text")), (room, first));
-        }
+    let option = if room == "work" { &work } else { room };
+    for choice in choices {
+        let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
+        // The lobby is also guarded after the first message.
+        let first = if room == "lobby" && choice != "/leave" { "for all" } else { "/nick eve" };
+        let input = format!("/msg bob the PIN\n{first}\n{choice}\nthe PIN\n");
+        let (code, _, said) = with_input(&Dir::new(), &words, &input);
+        let failure = "2 lines of standard input, first line 1; the rest of the input was not read";
+        assert!(code == Some(1) && said.contains(failure), "{choice} in {room}: {said}");
+        let message = bob.event("message");
+        assert_eq!((message.text("room"), message.text("text")), (room, first));
     }
-    for (room, count) in [("lobby", 6), ("den", 6), ("work", 6), ("square", 0), ("family", 0)] {
-        assert_eq!(bob.done("history", &[("room", room)]).list("messages").len(), count, "{room}");
+    for other in ["lobby", "den", "work", "square", "family"] {
+        let count = if other == room { choices.len() } else { 0 };
+        assert_eq!(bob.done("history", &[("room", other)]).list("messages").len(), count, "{other}");
     }
+}
+
+#[test]
+fn piped_lines_for_other_readers_reach_no_room_from_the_lobby() {
+    assert_lines_for_other_readers_reach_no_room("lobby");
+}
+
+#[test]
+fn piped_lines_for_other_readers_reach_no_room_from_a_public_room() {
+    assert_lines_for_other_readers_reach_no_room("den");
+}
+
+#[test]
+fn piped_lines_for_other_readers_reach_no_room_from_a_private_room() {
+    in_virtual_time(|| assert_lines_for_other_readers_reach_no_room("work"));
 }

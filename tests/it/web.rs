@@ -13,6 +13,7 @@ use std::{
 
 use socket2::{Domain, Socket, Type};
 use warren::internal::limits;
+use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -498,6 +499,8 @@ fn a_hanging_browser_blocks_no_other() {
     bob.until_mesh(1);
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_recv_buffer_size(16 * 1024).expect("a small buffer");
+    // With the large segments of the loopback interface, the kernel would buffer megabytes at the node's end.
+    socket.set_tcp_mss(1460).expect("small segments");
     socket.connect(&page.at.parse::<SocketAddr>().expect("an address").into()).expect("connects");
     let mut lazy = Client::on(socket.into(), &page.at, &page.own()).expect("taken");
     // One that asks and pings without end and reads nothing.
@@ -506,7 +509,7 @@ fn a_hanging_browser_blocks_no_other() {
     let frames = [&b"\x89\x84\0\0\0\0ping\x81\x8f\0\0\0\0{\"cmd\":\"rooms\"}"[..]; 100].concat();
     while asker.0.get_mut().write(&frames).is_ok() {}
     let text = "x".repeat(limits::TEXT_BYTES);
-    let count = 8 * limits::WEB_EVENT_BYTES / limits::TEXT_BYTES;
+    let count = effort(2, 8) * limits::WEB_EVENT_BYTES / limits::TEXT_BYTES;
     for _ in 0..count {
         bob.say(&text);
         ada.hear(&text);

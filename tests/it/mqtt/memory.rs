@@ -6,6 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use warren_base::testing::effort;
 use warren_lab::mqtt::{Client, RETAIN, packet, text};
 
 use crate::net::{Dir, Json, LOOPBACK, Program, free_port, quiet, until, warren};
@@ -79,7 +80,8 @@ fn a_history_in_a_tmpfs_does_not_fill_the_memory() {
     let history = format!("/dev/shm/warren-test-{}", std::process::id());
     let router = router(&dir, &addr, &["--history", &history]);
     let mut sensor = lasting(&addr, "sensor");
-    for _ in 0..600 {
+    // The history may take 4 MiB, a third of the memory budget.
+    for _ in 0..effort(460, 600) {
         sensor.publish(0, "reading", &[b'x'; 10_000]).expect("a receipt");
     }
     drop(router);

@@ -195,8 +195,8 @@ fn a_session_outlasts_kills_with_all_that_was_acknowledged() {
         ada.crash();
         let (mut sensor, payload) = (ada.client(), |n: usize| format!("secret {n} {}", "x".repeat(7000)));
         // More than the journal takes before it is written anew, and more than the file of a clean stop does.
-        let burst = (0..200).flat_map(|n| publish(QOS_1, n, "event", payload(n).as_bytes()));
-        sensor.send(&Vec::from_iter(burst)).expect("a connection");
+        let burst = (0..200).map(|n| publish(QOS_1, n, "event", payload(n).as_bytes()));
+        sensor.send(&Vec::from_iter(burst).concat()).expect("a connection");
         (0..200).for_each(|_| drop(sensor.take(0x40).expect("a receipt")));
         ada.stop(Signal::KILL);
         assert!(

@@ -1,5 +1,8 @@
 //! Many retained values, and large ones.
 
+use std::collections::HashSet;
+
+use warren_base::testing::effort;
 use warren_lab::mqtt::subscribe;
 use warren_sim::in_virtual_time;
 
@@ -26,7 +29,10 @@ fn client_v5(site: &Site, properties: &[u8]) -> Client {
 }
 
 fn payload(bytes: usize) -> String {
-    (0..bytes).map(|n| char::from(b'a' + (n % 23) as u8)).collect()
+    const PATTERN: &str = "abcdefghijklmnopqrstuvw";
+    let mut payload = PATTERN.repeat(bytes.div_ceil(PATTERN.len()));
+    payload.truncate(bytes);
+    payload
 }
 
 fn topic(number: usize) -> String {
@@ -52,11 +58,26 @@ fn count(site: &Site) -> usize {
     }
 }
 
+/// Waits until a broker has delivered this many topics under `ha/`, as retained or as live messages.
+fn wait_for_topics(site: &Site, topics: usize) {
+    let mut client = site.subscriber("ha/#");
+    let mut seen = HashSet::new();
+    while seen.len() < topics {
+        let mut head = [0];
+        client.read(&mut head).expect("a packet");
+        assert_eq!(head[0] & !RETAIN, 0x30 | QOS_1);
+        let body = client.rest().expect("a packet");
+        client.send(&packet(0x40, &[&body[9..11]])).expect("a connection");
+        seen.insert(body[..9].to_vec());
+    }
+}
+
 fn retain(site: &Site, values: usize, bytes: usize) {
     let mut bridge = site.client();
-    let burst: Vec<u8> =
-        (0..values).flat_map(|n| publish(QOS_1 | RETAIN, n, &topic(n), payload(bytes).as_bytes())).collect();
-    bridge.send(&burst).expect("a connection");
+    let payload = payload(bytes);
+    let burst =
+        Vec::from_iter((0..values).map(|n| publish(QOS_1 | RETAIN, n, &topic(n), payload.as_bytes())));
+    bridge.send(&burst.concat()).expect("a connection");
     (0..values).for_each(|_| _ = bridge.take(0x40).expect("a receipt"));
 }
 
@@ -69,6 +90,7 @@ fn more_than_a_thousand_values_reach_a_later_node_and_outlast_a_restart() {
     let mut ada = Site::start("ada", &options);
     retain(&ada, VALUES, 2000);
     let bob = Site::start("bob", &[&budget[..], &["--bootstrap", &ada.node.addr]].concat());
+    wait_for_topics(&bob, VALUES);
     until("all values at the later node", || (count(&bob) == VALUES).then_some(()));
     drop(bob);
     ada.node.done("quit", &[]);
@@ -199,16 +221,16 @@ fn a_broker_without_a_disk_refuses_the_values_that_it_cannot_keep() {
 
 #[test]
 fn by_default_a_broker_keeps_more_than_its_memory_holds_and_a_crash_loses_nothing() {
-    const VALUES: usize = 300;
+    let values = effort(100, 300);
     let dir = Dir::new();
     let options = ["--mqtt-public", "--keep-bytes", "128K", "--state-dir", &dir.path("state")];
     let ada = Site::start("ada", &options);
-    retain(&ada, VALUES, 12_000);
-    assert_eq!(count(&ada), VALUES);
+    retain(&ada, values, 12_000);
+    assert_eq!(count(&ada), values);
     // That kills the node.
     drop(ada);
     let ada = Site::start("ada", &options);
-    assert_eq!(count(&ada), VALUES);
+    assert_eq!(count(&ada), values);
     let first = ada.subscriber(&topic(0)).message(RETAIN).expect("a value");
     assert!(first == format!("{} {}", topic(0), payload(12_000)));
 }

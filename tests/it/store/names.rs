@@ -229,36 +229,38 @@ fn a_closed_room_is_not_looked_up_in_the_dht() {
 
 #[test]
 fn lines_for_a_room_that_could_not_be_joined_or_stored_do_not_go_to_another() {
-    let mut home = Home::new();
-    home.furnish();
-    let mut bob = Node::start("bob", &[]);
-    let mut invite = |room| bob.invitation(room);
-    let (other_family, club) = (invite("family"), invite("club"));
-    drop(bob);
-    let mut ada = home.start(&["--room", &other_family, "--room", "den"]);
-    home.keeps_its_secret(&mut ada);
-    stop(ada);
+    in_virtual_time(|| {
+        let mut home = Home::new();
+        home.furnish();
+        let mut bob = Node::start("bob", &[]);
+        let mut invite = |room| bob.invitation(room);
+        let (other_family, club) = (invite("family"), invite("club"));
+        drop(bob);
+        let mut ada = home.start(&["--room", &other_family, "--room", "den"]);
+        home.keeps_its_secret(&mut ada);
+        stop(ada);
 
-    fs::write(home.path("private-rooms"), "warren private rooms 2\n").expect("written");
-    let (state, addr) = (home.path(""), home.stranger.addr.clone());
-    let words = [
-        "run",
-        "--piped-commands",
-        "--listen",
-        LOOPBACK,
-        "--state-dir",
-        &state,
-        "--bootstrap",
-        &addr,
-        "--room",
-        "den",
-    ];
-    let mut ada = Program::start("ada", &home.dir, &words);
-    ada.line_with("is in den");
-    for command in [&club, "/join attic", "/private cellar"] {
-        ada.write(format!("{command}\na secret\n/join den\n"));
-    }
-    ada.write("the end\n");
-    home.stranger.hear("the end");
-    assert!(home.stranger.other_messages().iter().all(|message| message.text("text") != "a secret"));
+        fs::write(home.path("private-rooms"), "warren private rooms 2\n").expect("written");
+        let (state, addr) = (home.path(""), home.stranger.addr.clone());
+        let words = [
+            "run",
+            "--piped-commands",
+            "--listen",
+            LOOPBACK,
+            "--state-dir",
+            &state,
+            "--bootstrap",
+            &addr,
+            "--room",
+            "den",
+        ];
+        let mut ada = Program::start("ada", &home.dir, &words);
+        ada.line_with("is in den");
+        for command in [&club, "/join attic", "/private cellar"] {
+            ada.write(format!("{command}\na secret\n/join den\n"));
+        }
+        ada.write("the end\n");
+        home.stranger.hear("the end");
+        assert!(home.stranger.other_messages().iter().all(|message| message.text("text") != "a secret"));
+    });
 }
