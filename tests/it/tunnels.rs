@@ -204,7 +204,7 @@ fn until_ended(pid: u32) {
 }
 
 #[test]
-fn a_command_that_takes_too_long_is_killed_with_its_child() {
+fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
     let mut ada = Machine::start("ada", "");
     let pi = Machine::beside(&mut ada, "pi", "");
     let mut server = pi.spawn(&["serve", "sh", "--timeout", "1", "--from", &ada.node.peer, "--", "sh"]);
