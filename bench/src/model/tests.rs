@@ -35,8 +35,9 @@ fn ran(plan: Plan) -> World {
 #[test]
 fn the_same_seed_gives_the_same_run_and_another_one_another() {
     let tally = |seed| ran(Plan { joins: 2.0, ..plan(40, seed) }).tally;
-    assert_eq!(tally(3), tally(3));
-    assert_ne!(tally(3), tally(4));
+    let first = tally(3);
+    assert_eq!(first, tally(3));
+    assert_ne!(first, tally(4));
 }
 
 #[test]
@@ -62,7 +63,8 @@ fn a_greater_fan_out_takes_fewer_hops_and_more_copies() {
 }
 
 #[test]
-fn a_node_keeps_as_many_connections_as_its_bounds_say() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_node_keeps_as_many_connections_as_its_bounds_say() {
     let median = |links| {
         let mut counts: Vec<usize> =
             ran(Plan { links, ..plan(200, 3) }).nodes.iter().map(|node| node.links.len()).collect();
@@ -76,7 +78,8 @@ fn a_node_keeps_as_many_connections_as_its_bounds_say() {
 }
 
 #[test]
-fn a_full_table_forgets_and_a_room_that_fits_does_not() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_full_table_forgets_and_a_room_that_fits_does_not() {
     let members = limits::MEMBERS;
     let large = ran(Plan { talkers: 40, warmup: 1_000_000, duration: 1_000_000, ..plan(members + 100, 1) });
     assert!(large.nodes.iter().all(|node| node.members.len() == members));
