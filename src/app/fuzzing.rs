@@ -161,6 +161,7 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::effort;
 
     #[test]
     fn valid_inputs_get_through_and_damaged_ones_do_no_harm() {
@@ -179,7 +180,7 @@ mod tests {
         ] {
             for sample in target.samples() {
                 assert!(target.run(&sample), "not taken: {}", sample.escape_ascii());
-                for _ in 0..50 {
+                for _ in 0..effort(10, 50) {
                     let mut input = sample.clone();
                     for _ in 0..random.usize(1..4) {
                         input[random.usize(1..sample.len())] = [0, 0xff, random.u8(..)][random.usize(..3)];

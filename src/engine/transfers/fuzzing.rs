@@ -185,9 +185,12 @@ impl Drop for Scratch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::{
-        files::traits::{FileMetadata, Kind},
-        limits,
+    use crate::{
+        base::{
+            files::traits::{FileMetadata, Kind},
+            limits,
+        },
+        tests::effort,
     };
 
     fn entry(kind: Kind, path: &str, contents: &[u8]) -> Vec<u8> {
@@ -206,7 +209,7 @@ mod tests {
             entry(Kind::File, "a/../../d", b"out"),
         ];
         let mut random = fastrand::Rng::with_seed(1);
-        for _ in 0..400 {
+        for _ in 0..effort(100, 400) {
             let traits = FileMetadata { kind: Kind::ALL[random.usize(..4)], modified: Some(random.i64(..)) };
             let offer = Offer { is_withdrawn: false, token: 7, size: 0, name: "f.txt".into(), traits };
             let packed = entries[..random.usize(..=entries.len())].concat();

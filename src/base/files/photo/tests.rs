@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::tests::effort;
 
 const PLACE: &[u8] = b"+48.1371+011.5754/";
 
@@ -138,7 +139,7 @@ fn samples() -> [Vec<u8>; 5] {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(5000))]
+    #![proptest_config(ProptestConfig::with_cases(effort(1000, 5000)))]
 
     #[test]
     fn no_damage_causes_a_panic(

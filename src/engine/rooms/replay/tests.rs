@@ -3,6 +3,7 @@ use std::{collections::HashSet, net::Ipv4Addr};
 use proptest::prelude::*;
 
 use super::*;
+use crate::tests::effort;
 
 const NOON: u64 = 1_800_000_000_000;
 const SECOND: u64 = 1000;
@@ -163,6 +164,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(effort(32, 256)))]
+
     #[test]
     fn nothing_is_fresh_twice(times in proptest::collection::vec(0u64..400, 1..800)) {
         let (mut replay, ada) = (Replay::default(), PeerId::random());

@@ -80,8 +80,11 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+    use crate::tests::effort;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(effort(64, 256)))]
+
         #[test]
         fn the_latest_lists_are_read_back_whatever_a_router_reports(
             reports in vec(r#"((10\.[0-9]\.0\.0/16|fd00::/64|\.[a-z]{1,5}|[a-z";\n]{0,5}) ){0,6}"#, 0..2 * ROUTERS),

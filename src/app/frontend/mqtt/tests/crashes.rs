@@ -9,6 +9,7 @@ use super::{
 use crate::{
     app::frontend::mqtt::{boot::BootTime, packet::frame},
     base::model::cursor::Cursor,
+    tests::effort,
 };
 
 const QOS_2: u8 = 4;
@@ -218,9 +219,9 @@ impl Client {
 }
 
 #[test]
-fn in_a_thousand_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
+fn in_many_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
     let (author, all) = (Some(PeerId::random()), Vec::from_iter(0..Client::COUNT));
-    for seed in 0..1000 {
+    for seed in 0..effort(150, 1000) {
         let (mut random, mut home, far) = (fastrand::Rng::with_seed(seed), Home::new(), &mut broker(0));
         let witness = &mut connect(far, &[hello("w"), packet(0x82, &[&[0, 1], &text("t"), &[0]])]);
         let [mut writer, mut reader] = <[Client; 2]>::default();

@@ -245,6 +245,7 @@ fn visible(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::effort;
 
     fn typed(editor: &mut Editor, text: &str) {
         for c in text.chars() {
@@ -324,7 +325,7 @@ mod tests {
     fn the_cursor_is_always_in_the_window() {
         let mut editor = Editor::default();
         typed(&mut editor, &"abc界👍🏽 ".repeat(30));
-        for columns in 8..90 {
+        for columns in (8..90).step_by(effort(5, 1)) {
             editor.press(Keystroke::End, |_, _| Vec::new());
             loop {
                 let (before, after) = editor.window(columns);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::base::base64::encode_url;
+use crate::{base::base64::encode_url, tests::effort};
 
 const ADDRESSES: &str = "a=BMCoTQIGuAWlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo\
                          &a=BMCoTQKRAo8BzQOlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo";
@@ -18,13 +18,18 @@ fn secret(random: &mut fastrand::Rng) -> String {
     encode_url(&bytes)
 }
 
-/// Each width with each mark: the secret, the invitation, and its wrapped lines.
+/// Each width with each mark: the secret, the invitation, and its wrapped lines. A quick run checks every ninth
+/// width, with the secrets that a thorough run has for these.
 fn each_wrapping(is_private: bool, mut check: impl FnMut(&str, &str, Vec<String>)) {
     let mut random = fastrand::Rng::with_seed(38);
-    for width in 20..=100 {
+    let stride = effort(9, 1);
+    for width in 20..=100_usize {
         for ((mark, end), dht) in MARKS.into_iter().flat_map(|marks| [(marks, ""), (marks, DHT_MARK)]) {
             let dht = if cfg!(feature = "mainline") { dht } else { "" };
             let secret = secret(&mut random);
+            if !(width - 20).is_multiple_of(stride) {
+                continue;
+            }
             let line = match is_private {
                 true => format!("warren:family?p&{dht}{ADDRESSES}#{secret}"),
                 false => format!("warren:family?{dht}{ADDRESSES}"),

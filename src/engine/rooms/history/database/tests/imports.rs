@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use super::*;
-use crate::engine::rooms::history::disk;
+use crate::{engine::rooms::history::disk, tests::effort};
 
 const SIZE: usize = 16_000;
 
@@ -35,7 +35,9 @@ fn import_with(
 
 #[test]
 fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
-    for (cut, messages_ahead) in (0..24).flat_map(|cut| [(cut, 0), (cut, 3), (cut, 30)]) {
+    let cases = (0..24).flat_map(|cut| [(cut, 0), (cut, 3), (cut, 30)]);
+    // Every second case still has each cut.
+    for (cut, messages_ahead) in cases.step_by(effort(2, 1)) {
         let keep = DiskKeep { memory_bytes: messages_ahead * SIZE as u64, ..bounded(MB) };
         let dir = TestDir::new();
         let write_all = || {

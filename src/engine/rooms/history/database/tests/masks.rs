@@ -23,9 +23,15 @@ fn retain(subject_number: u32, message_number: u32) -> [Write; 2] {
 /// Returns the number of plain hashes in the files.
 fn revealed(dir: &TestDir) -> usize {
     let hashes: HashSet<_> = (0..VALUES).map(|number| subject(number).to_be_bytes()).collect();
+    // A lookup in the set is slow in a development build, and the first two bytes rule out most places.
+    let prefix = |bytes: &[u8; 8]| usize::from(bytes[0]) * 256 + usize::from(bytes[1]);
+    let mut is_prefix = vec![false; 1 << 16];
+    for hash in &hashes {
+        is_prefix[prefix(hash)] = true;
+    }
     let files = contents(dir);
     let places = files.iter().flat_map(|(_, bytes)| bytes.array_windows::<8>());
-    places.filter(|bytes| hashes.contains(*bytes)).collect::<HashSet<_>>().len()
+    places.filter(|bytes| is_prefix[prefix(bytes)] && hashes.contains(*bytes)).collect::<HashSet<_>>().len()
 }
 
 /// Returns the subject and the message's number of each retained value, as a start finds them.

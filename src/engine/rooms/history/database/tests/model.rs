@@ -10,6 +10,7 @@ use crate::{
         limits::{QUERY_ENTRIES, QUERY_RUNS, RUNS},
         runs::End,
     },
+    tests::effort,
 };
 
 /// The stamps cross `i64::MAX`.
@@ -87,7 +88,7 @@ fn pages_and_messages_are_those_of_a_plain_list() {
     let dir = TestDir::new();
     let mut rng = Rng::with_seed(1);
     let (mut database, entries, _) = filled(&dir, &mut rng, 600);
-    for _ in 0..100 {
+    for _ in 0..effort(30, 100) {
         let from = rng.u64(..1300);
         let expected = those(&entries, |entry| {
             entry.offset.is_some_and(|(offset, _)| offset + u64::from(entry.messages) > from)
@@ -139,7 +140,7 @@ fn pages_and_messages_are_those_of_a_plain_list() {
 
 #[test]
 fn windows_are_those_of_the_log_in_memory() {
-    for (count, rounds) in [(600, 200), (5400, 3)] {
+    for (count, rounds) in [(600, effort(50, 200)), (5400, 3)] {
         let dir = TestDir::new();
         let mut rng = Rng::with_seed(2);
         let (mut database, _, history) = filled(&dir, &mut rng, count);

@@ -9,14 +9,17 @@ use super::{
     forger::{Forger, Forgery, INTRUDER, Part, Sent, intruder},
     *,
 };
-use crate::engine::rooms::{
-    private::{
-        boxes::BoxContent,
-        keys::{Derivation, PartyKeys},
-        notice::{Notice, State},
-        stored,
+use crate::{
+    engine::rooms::{
+        private::{
+            boxes::BoxContent,
+            keys::{Derivation, PartyKeys},
+            notice::{Notice, State},
+            stored,
+        },
+        tests::seeds,
     },
-    tests::seeds,
+    tests::effort,
 };
 
 /// The nodes beside those of [`family`]. The last three have not reached the room yet.
@@ -45,10 +48,14 @@ struct Trial<'a> {
 #[test]
 fn no_forgery_yields_a_reader_or_an_owner() {
     let (mut failures, mut vectors) = (Vec::new(), String::new());
+    let vectors_path = std::env::var_os("WARREN_VECTORS");
+    // A quick run takes a sample, whose prime stride reaches each part, edit and attacker. Vectors are complete.
+    let stride = if vectors_path.is_some() { 1 } else { effort(23, 1) };
     for seed in seeds(0..3) {
         let scene = Scene::new(seed);
         let attackers = [KEEPER, EVE, LAPTOP].map(|at| (at, scene.forger(at)));
-        for (number, forgery) in (seed as usize + seed as usize / 3..).zip(Forgery::all()) {
+        let forgeries = (seed as usize + seed as usize / 3..).zip(Forgery::all());
+        for (number, forgery) in forgeries.skip(9 * seed as usize % stride).step_by(stride) {
             // Three seeds give each forgery to each attacker, and nine do so in each kind of scene.
             let victim =
                 fastrand::choice([BOB, THIRD_OWNER, NEW_OWNER, NEW_MEMBER, CODE_HOLDER]).expect("not empty");
@@ -74,7 +81,7 @@ fn no_forgery_yields_a_reader_or_an_owner() {
         }
     }
     assert!(failures.is_empty(), "{} trials fail:\n{}", failures.len(), failures.join("\n"));
-    if let Some(path) = std::env::var_os("WARREN_VECTORS") {
+    if let Some(path) = vectors_path {
         std::fs::write(path, vectors).expect("a writable file");
     }
 }

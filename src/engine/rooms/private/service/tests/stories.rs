@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::*;
-use crate::engine::rooms::tests::seeds;
+use crate::{engine::rooms::tests::seeds, tests::effort};
 
 /// It has the recovery code, and nobody removes it.
 const TRUSTEE: usize = 3;
@@ -44,7 +44,7 @@ struct Story {
 #[test]
 fn no_removed_key_reads_a_member_that_knew_and_all_end_with_one_roster() {
     let mut failures = Vec::new();
-    for seed in seeds(0..12).chain(RARE_SEEDS) {
+    for seed in seeds(0..effort(1, 12)).chain(RARE_SEEDS) {
         let story = Story::play(seed);
         if let Err(why) = story.check_secrecy().and_then(|()| story.check_end()) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("; ")));
