@@ -1,5 +1,7 @@
 //! Slow and stalled peers, over streams that have a rate and the window of yamux.
 
+use warren_base::testing::effort;
+
 use super::*;
 use crate::limits::TRANSPORT_WINDOW;
 
@@ -144,8 +146,10 @@ impl Room {
 
 #[test]
 fn a_slow_peer_slows_the_publisher_down_and_loses_nothing() {
-    for (rate, size) in [(5_000, TEXT_BYTES), (8_000, 200), (32_000, 2_000)] {
-        for forwarders in 0..3 {
+    for (index, (rate, size)) in [(5_000, TEXT_BYTES), (8_000, 200), (32_000, 2_000)].into_iter().enumerate()
+    {
+        // A quick run has each rate and each number of forwarders once.
+        for forwarders in effort(index..index + 1, 0..3) {
             let link = |node| (node, node + 1, if node == forwarders { rate } else { FAST });
             let mut room = Room::new(forwarders + 2, &(0..=forwarders).map(link).collect::<Vec<_>>());
             let case = format!("{size} bytes at {rate} a second behind {forwarders} forwarders");

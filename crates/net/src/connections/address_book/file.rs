@@ -150,6 +150,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::effort;
 
     fn peer(n: u64) -> PeerId {
         crate::tests::seeded_key(n).public().to_peer_id()
@@ -261,6 +262,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(effort(64, 256)))]
+
         #[test]
         fn any_text_is_read(text: String, lines: Vec<String>) {
             from_text(&text);

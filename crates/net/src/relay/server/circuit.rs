@@ -204,7 +204,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::relay::server::budget::{SharedBudgets, Standing};
+    use crate::{
+        relay::server::budget::{SharedBudgets, Standing},
+        tests::effort,
+    };
     use warren_base::mutex::Mutex;
 
     /// The longest message that warren publishes.
@@ -289,6 +292,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(effort(64, 256)))]
+
         #[test]
         fn both_ends_receive_all_bytes_of_the_other_one(
             of_a in prop::collection::vec(any::<u8>(), 0..20_000),

@@ -296,6 +296,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::effort;
 
     fn addr(last: u8, port: u16) -> SocketAddrV4 {
         SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, last), port)
@@ -357,7 +358,7 @@ mod tests {
         let most = limits::PUNCH_SWEEP / limits::PUNCH_SWEEP_PER_OFFSET - limits::PUNCH_SWEEP_BACK - 1;
         for (step_a, step_b) in [(1, 1), (1, -1), (-1, -1)] {
             let (probe, sweep) = (sweep(b, step_b, true), sweep(a, step_a, false));
-            for taken_a in 0..most {
+            for taken_a in (0..most).step_by(effort(7, 1)) {
                 for taken_b in 0..most - taken_a {
                     let own_last = sent(a, step_a, taken_a, &probe);
                     let of_peer = sent(b, step_b, taken_b, &sweep);

@@ -3,7 +3,7 @@ use std::{net::IpAddr, time::Duration};
 use proptest::prelude::*;
 
 use super::*;
-use crate::tests::peer;
+use crate::tests::{effort, peer};
 
 fn end(n: usize) -> End {
     (peer(n), ConnectionId::new_unchecked(n))
@@ -121,7 +121,7 @@ fn one_network_cannot_take_all_circuits_nor_all_of_one_target() {
     }
     assert_eq!(quota.circuits(), quota.limits.circuits_per_peer / 2);
     assert!(connect(&mut quota, 1, at(2, 1), 0).is_ok(), "another network reaches that target");
-    for from in 1000..2000 {
+    for from in 1000..effort(1100, 2000) {
         for to in 1..200 {
             let _ = connect(&mut quota, from, at(1, from as u8), to);
         }

@@ -16,6 +16,7 @@ use self::queue::{
     Queue,
 };
 use super::{super::config::LOSS_ROUND_TRIPS, *};
+use crate::tests::effort;
 
 const BYTES: f64 = 1450.0;
 const TICK: f64 = 0.000_25;
@@ -225,7 +226,7 @@ fn short_queues() -> impl Iterator<Item = Line> {
 #[test]
 fn behind_a_short_queue_or_a_policer_each_keeps_a_third() {
     for line in short_queues() {
-        for is_ours_first in [true, false] {
+        for is_ours_first in [false, true].into_iter().take(effort(1, 2)) {
             let mut network = Network::new(line);
             network.add(is_ours_first).run(2.0);
             network.add(!is_ours_first).run(8.0);

@@ -1,8 +1,7 @@
 //! Floods: their cost is limited, and honest peers are still found.
 
 use super::*;
-
-const BOGUS: u32 = 10_000;
+use crate::tests::effort;
 
 /// A peer that does not exist, with as many addresses on the link as fit.
 fn bogus(n: u32) -> Vec<u8> {
@@ -11,14 +10,14 @@ fn bogus(n: u32) -> Vec<u8> {
     announced(PeerId::random(), &addrs, 360)
 }
 
-/// Ada receives announcements of this many bogus peers within ten seconds, each from the source that `from` returns.
-/// Then Bob joins.
+/// Ada receives an announcement of a bogus peer every millisecond, each from the source that `from` returns. Bob
+/// joins after some seconds.
 fn flood(from: impl Fn(u32) -> [u8; 4]) -> (Node, Node) {
     let start = Instant::now();
     let mut ada = Node::new(1, start);
     ada.core.subnet_up(SEGMENT.index, Subnet { ip: ada.ip, prefix: 8 }, start);
     let mut now = start;
-    for n in 0..BOGUS {
+    for n in 0..effort(2_000, 10_000) {
         now = run(&mut [&mut ada], now, start + n * Duration::from_millis(1), never);
         ada.core.handle_datagram(SEGMENT, source(from(n)), &bogus(n), now);
         let (peers, addrs, sources, transmits) = ada.core.sizes();
@@ -40,7 +39,7 @@ fn a_flood_from_one_source_is_limited_and_hides_no_peer() {
     assert!(ada.found(&bob).is_some() && bob.found(&ada).is_some());
     // Each of these may cost a dial.
     assert_eq!(ada.events.len(), limits::MDNS_PEERS_PER_SOURCE + 1);
-    // Twelve seconds: as many answers, whatever else was sent.
+    // At most twelve seconds: as many answers, whatever else was sent.
     assert!(ada.sent.len() < 30, "{}", ada.sent.len());
 }
 

@@ -8,7 +8,7 @@ use super::{
     vectors::{ECDSA, ED25519, MISMATCH, SECP256K1},
     verify,
 };
-use crate::tests::from_hex;
+use crate::tests::{effort, from_hex};
 
 fn ours(host: &Keypair) -> Vec<u8> {
     own::certificate(host).expect("a certificate").end_entity_cert().expect("one").to_vec()
@@ -30,7 +30,8 @@ fn valid() -> Vec<Vec<u8>> {
 #[test]
 fn any_flipped_bit_is_refused() {
     for mut certificate in valid() {
-        for bit in 0..certificate.len() * 8 {
+        // Every seventh bit still reaches each byte.
+        for bit in (0..certificate.len() * 8).step_by(effort(7, 1)) {
             certificate[bit / 8] ^= 1 << (bit % 8);
             assert!(verify(&certificate, today()).is_err(), "bit {bit} of {certificate:x?}");
             certificate[bit / 8] ^= 1 << (bit % 8);
