@@ -15,6 +15,7 @@ use warren_net::{
     Builder, Endpoint, Error, Event, Path, Stream,
     transport::{self, TransportSet},
 };
+use warren_sim::in_virtual_time;
 
 const ECHO: StreamProtocol = StreamProtocol::new("/echo");
 const TCP: &str = "/ip4/127.0.0.1/tcp/0";
@@ -119,24 +120,27 @@ fn a_dropped_endpoint_notifies_its_peers_and_frees_its_port() {
 
 #[test]
 fn a_relayed_connection_is_closed_after_its_last_stream() {
-    smol::block_on(async {
-        let (relay, closed_circuits, _relay) = start_relay().await;
-        let (address, _server) = serve(builder().listen(addr(QUIC)).relay(relay), Path::Relayed).await;
-        let mut client = builder().listen(addr(QUIC)).build().expect("an endpoint");
-        let peer = connect(&mut client, address, Path::Relayed).await;
-        let opening = client.open_stream(peer, ECHO);
-        let relayed = smol::spawn(opening);
-        wait_for(&mut client, |event| matches!(event, Event::PathChanged { path: Path::Direct, .. })).await;
-        let mut relayed = run_until(&mut client, relayed).await.expect("a stream");
-        let opening = client.open_stream(peer, ECHO);
-        let mut direct = run_until(&mut client, opening).await.expect("a stream");
+    in_virtual_time(|| {
+        smol::block_on(async {
+            let (relay, closed_circuits, _relay) = start_relay().await;
+            let (address, _server) = serve(builder().listen(addr(QUIC)).relay(relay), Path::Relayed).await;
+            let mut client = builder().listen(addr(QUIC)).build().expect("an endpoint");
+            let peer = connect(&mut client, address, Path::Relayed).await;
+            let opening = client.open_stream(peer, ECHO);
+            let relayed = smol::spawn(opening);
+            wait_for(&mut client, |event| matches!(event, Event::PathChanged { path: Path::Direct, .. }))
+                .await;
+            let mut relayed = run_until(&mut client, relayed).await.expect("a stream");
+            let opening = client.open_stream(peer, ECHO);
+            let mut direct = run_until(&mut client, opening).await.expect("a stream");
 
-        run_until(&mut client, Timer::after(TWO_SWEEPS)).await;
-        run_until(&mut client, assert_echoes(&mut relayed)).await;
-        assert!(closed_circuits.is_empty());
-        drop(relayed);
-        run_until(&mut client, closed_circuits.recv()).await.expect("a running relay");
-        run_until(&mut client, assert_echoes(&mut direct)).await;
+            run_until(&mut client, Timer::after(TWO_SWEEPS)).await;
+            run_until(&mut client, assert_echoes(&mut relayed)).await;
+            assert!(closed_circuits.is_empty());
+            drop(relayed);
+            run_until(&mut client, closed_circuits.recv()).await.expect("a running relay");
+            run_until(&mut client, assert_echoes(&mut direct)).await;
+        });
     });
 }
 
