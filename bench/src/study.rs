@@ -34,7 +34,6 @@ mod nodes;
 mod observer;
 mod plan;
 mod plots;
-mod png;
 mod progress;
 mod report;
 mod samples;

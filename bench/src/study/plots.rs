@@ -1,4 +1,4 @@
-//! Plots of a study, each as PNG and as SVG.
+//! Plots of a study, as SVG files.
 
 use std::{fs, io, path::Path};
 
@@ -9,7 +9,6 @@ use warren_lab::table::percentile;
 
 use super::Done;
 use super::figures::deliveries;
-use super::png;
 use super::report::punches;
 
 /// Unit: pixels.
@@ -109,7 +108,7 @@ fn lines(out: &Path, name: &str, title: &str, axes: (&str, &str), curves: &Curve
     if curves.is_empty() {
         return Ok(());
     }
-    both(out, name, |area| draw_lines(area, title, axes, &curves))
+    write_plot(out, name, |area| draw_lines(area, title, axes, &curves))
 }
 
 fn bars(out: &Path, name: &str, title: &str, unit: &str, bars: &Bars) -> Result<()> {
@@ -117,20 +116,15 @@ fn bars(out: &Path, name: &str, title: &str, unit: &str, bars: &Bars) -> Result<
     if bars.is_empty() {
         return Ok(());
     }
-    both(out, name, |area| draw_bars(area, title, unit, &bars))
+    write_plot(out, name, |area| draw_bars(area, title, unit, &bars))
 }
 
-/// The same picture as PNG and as SVG.
-fn both(out: &Path, name: &str, draw: impl FnOnce(&Area<'_>) -> Result<()>) -> Result<()> {
+fn write_plot(out: &Path, name: &str, draw: impl FnOnce(&Area<'_>) -> Result<()>) -> Result<()> {
     let mut svg = String::new();
     // The backend completes the text when it is dropped.
     draw(&SVGBackend::with_string(&mut svg, SIZE).into_drawing_area())?;
-    let png = png::from_svg(&svg)?;
-    for (extension, bytes) in [("svg", svg.as_bytes()), ("png", &png)] {
-        let path = out.join(format!("{name}.{extension}"));
-        fs::write(&path, bytes).with_context(|| path.display().to_string())?;
-    }
-    Ok(())
+    let path = out.join(format!("{name}.svg"));
+    fs::write(&path, svg).with_context(|| path.display().to_string())
 }
 
 fn draw_lines(area: &Area<'_>, title: &str, (x_name, y_name): (&str, &str), curves: &Curves) -> Result<()> {
