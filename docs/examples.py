@@ -24,7 +24,7 @@ name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI a
 invitation that a command printed, and $CODE the code of the latest `warren pair`. $STICK and $IMAGE are a
 folder that all machines share. `hostname` prints `cellar`.
 
-`cargo run --release --` starts the program of --warren instead of building one. The lab hides the host's systemd and
+`cargo run --` starts the program of --warren instead of building one. The lab hides the host's systemd and
 procd, so `warren up` finds no service manager. The lab stands in for the service: after `up`, it runs the command line
 of the user unit, and restarts that if `up` says so. `up` sees the host name `laptop` on ada's PC, `pi` on the Pi,
 and `pc` elsewhere.
@@ -59,7 +59,7 @@ MACHINES |= {"the sensor": "pi", "the collector": "server"}
 MACHINES |= {"the second router": "gateway", "the TV": "tv", "the phone": "tv"}
 HOST_NAMES = {"ada": "laptop", "pi": "pi"}
 PATIENCE_SECONDS = 45
-NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
+NODE = re.compile(r"(warren|cargo run --) (run|relay)\b(?!.* --check)")
 PAIRING = re.compile(r"warren pair(?!.*\$CODE)")
 CODE = re.compile(r"(?<=warren pair )\w{4}(-\w{4}){3}\b")
 CLIENT_THAT_STAYS = re.compile(r"warren (sub(?!.* -n )|serve|forward(?! --save| --undo|$))\b|mosquitto_sub\b")
@@ -83,7 +83,7 @@ mount --bind hosts /etc/hosts
 [ ! -d /etc/init.d ] || mount -t tmpfs tmpfs /etc/init.d
 mkdir bin stick
 ln -s "$WARREN" bin/warren
-printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
+printf '#!/bin/sh\n[ "$1 $2" = "run --" ] && shift 2 && exec warren "$@"\n' >bin/cargo
 # ssh ignores $HOME, so this keeps it away from the user's own files.
 printf '#!/bin/sh\nexec %s %s "$@"\n' "$(command -v ssh)" "$SSH_OPTIONS" >bin/ssh
 printf '#!/bin/sh\necho cellar\n' >bin/hostname
