@@ -146,6 +146,8 @@ fn compare(cell: &Cell, world: &World) -> Result<Vec<[String; 4]>> {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::effort;
+
     use super::*;
 
     const SUMMARY: &str =
@@ -172,7 +174,7 @@ mod tests {
         let of_warrens: Vec<&Cell> =
             cells.iter().filter(|cell| cell.is_of_warrens().expect("named")).collect();
         assert_eq!(of_warrens.len(), 6, "three transports, clean and impaired");
-        for cell in of_warrens {
+        for cell in of_warrens.into_iter().take(effort(1, 6)) {
             // A shorter time than in the study shows the same.
             let plan = plan(cell, &conditions).expect("complete");
             let plan = Plan { warmup: plan.warmup / 2, duration: plan.duration / 8, ..plan };
