@@ -322,7 +322,7 @@ fn stand_in(dir: &Dir, refused: &'static str, code: &'static str) -> String {
                         r#"{{"event":"error","id":{id},"error":"{code}","message":"of {lines}"}}"#
                     )?
                 }
-                _ => writeln!(stream, r#"{{"event":"ok","id":{id},"version":"1"}}"#)?,
+                _ => writeln!(stream, r#"{{"event":"ok","id":{id},"version":"1.0.0"}}"#)?,
             }
         }
         std::io::Result::Ok(())

@@ -187,7 +187,7 @@ fn a_node_that_dies_before_it_answers_may_have_sent_the_message() {
                     if ["send", "send_lines", "direct"].contains(&command.text("cmd")) {
                         return;
                     }
-                    writeln!(&stream, r#"{{"event":"ok","id":{},"version":"1"}}"#, command.number("id"))
+                    writeln!(&stream, r#"{{"event":"ok","id":{},"version":"1.0.0"}}"#, command.number("id"))
                         .expect("it writes");
                 }
             }
