@@ -7,7 +7,7 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
-OK = {"event": "ok", "peerId": "ada"}
+OK = {"event": "ok", "peerId": "ada", "version": "0.7.0"}
 
 
 def stand_in(test, answer):

@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from nodes import PATIENCE, Node, TwoNodes, numbers
-from stand_in import OK, stand_in
 
 import warren
 import warren.aio
@@ -245,9 +244,3 @@ class OtherNodes(unittest.TestCase):
         self.assertEqual(client.request(node.peer_id, "who").decode(), node.peer_id)
         response = client.request_any("who")
         self.assertEqual((response.data.decode(), response.sender), (node.peer_id, node.peer_id))
-
-    def test_a_node_without_the_upgrades_is_named_as_the_cause(self):
-        refusal = {"event": "error", "error": "bad_value", "message": "'upgrade' is one of open, forward and serve"}
-        with warren.connect(stand_in(self, lambda command: refusal if "upgrade" in command else OK)) as client:
-            self.assertRaisesRegex(warren.RefusedError, "restart the node", client.request, "pi", "echo")
-            self.assertRaisesRegex(warren.RefusedError, "restart the node", client.serve, "a", echo, allow="room den")

@@ -9,9 +9,13 @@ import warren
 
 
 class Outcomes(unittest.TestCase):
-    def test_a_node_that_would_ignore_the_pattern_is_refused(self):
-        with warren.connect(stand_in(self, lambda command: OK)) as client:
-            self.assertRaisesRegex(warren.WarrenError, "restart the node", client.subscribe, "den/a")
+    def test_a_node_before_the_previous_release_is_refused(self):
+        for stated in [{}, {"version": "0.6.9"}, {"version": "unknown"}]:
+            path = stand_in(self, lambda command, stated=stated: {"event": "ok", "peerId": "ada", **stated})
+            self.assertRaisesRegex(warren.RefusedError, "restart the node", warren.connect, path)
+        for version in ["0.7.0", "0.10.0", "1.0.0-rc.1"]:
+            with warren.connect(stand_in(self, lambda command, version=version: {**OK, "version": version})) as client:
+                self.assertEqual(client.peer_id, "ada")
 
     def test_a_message_that_is_not_stored_is_not_refused(self):
         node = Node(self, "ada", "--room", "den", "--history", "/dev/null/history", history=False)

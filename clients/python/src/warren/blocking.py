@@ -29,6 +29,7 @@ def connect(control: StrPath | None = None, *, private_only: bool = False, execu
     Raises:
         NodeUnavailableError: No node is running, or it has too many clients even for a short command.
         AccessDeniedError: The node belongs to another user.
+        RefusedError: The node runs a release that is too old for this client.
     """
     return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only, executable)))
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
-from ..errors import NodeUnavailableError, TooManyClientsError
+from ..errors import NodeUnavailableError, RefusedError, TooManyClientsError
 from ..models import Device, JobResult, Member, Message
 from . import discovery, limits, protocol, subjects
 from .commands import Commands
@@ -42,11 +42,16 @@ class Client:
         for path in paths:
             client = cls(Node(runtime, path, private_only), executable)
             try:
-                client.peer_id = (await client.commands.query({"cmd": "whoami"}, wait=0))["peerId"]
-                return client
+                identity = await client.commands.query({"cmd": "whoami"}, wait=0)
             except NodeUnavailableError as error:
                 if len(paths) == 1 or isinstance(error, TooManyClientsError):
                     raise
+                continue
+            if protocol.is_too_old(identity):
+                await client.close()
+                raise RefusedError("the node is too old for this client; upgrade warren, and restart the node")
+            client.peer_id = identity["peerId"]
+            return client
         raise NodeUnavailableError(
             f"no node at {', '.join(paths)}; start one with 'warren up', or set WARREN_CONTROL to its socket"
         )

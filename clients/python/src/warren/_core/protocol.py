@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -11,6 +12,9 @@ from . import limits
 
 # A command, an answer or an event.
 Json = dict[str, Any]
+
+# The previous release. An older node would silently ignore fields that this client sends.
+_OLDEST_NODE = (0, 7)
 
 # `json.dumps` with options would create an encoder for each command.
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
@@ -84,6 +88,12 @@ class UnsentError(errors.NodeUnavailableError):
     """The node has stopped before it could send a message, so it is safe to publish the message again."""
 
 
+def is_too_old(identity: Json) -> bool:
+    """Return whether an answer to `whoami` states no version, or one before the previous release."""
+    numbers = re.match(r"(\d+)\.(\d+)", identity.get("version", ""))
+    return numbers is None or (int(numbers[1]), int(numbers[2])) < _OLDEST_NODE
+
+
 def error_from(event: Json) -> errors.WarrenError:
     code: str = event["error"]
     text: str = event["message"]
@@ -91,8 +101,6 @@ def error_from(event: Json) -> errors.WarrenError:
         return errors.TooManyClientsError(f"{text} (each client and each subscription counts; close unused ones)")
     if code == "ended":
         return (UnsentError if event.get("unsent") else errors.NodeUnavailableError)(f"{text}; start the node again")
-    if code == "bad_value" and text.startswith("'upgrade' is one of"):
-        return errors.RefusedError("the node is older than this client; upgrade warren, and restart the node", code)
     if event.get("opening"):
         return errors.RoomNotOpenError(text, code)
     error_class, advice = _REFUSALS.get(code, (errors.RefusedError, ""))
