@@ -154,6 +154,8 @@ fn a_job_gets_only_the_named_and_the_listed_variables() {
     ] {
         command.env(name, "value");
     }
+    // Under nextest, its value looks like the beginning of an invitation.
+    command.env_remove("NEXTEST_BINARY_ID");
     let variables = finish_command(&dev.node.dir, command).stdout;
     let value = |name: &str| variables.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     assert_eq!(["NAMED", "SET", "CARGO_PKG_NAME"].map(value), [Some("value"), Some("a=b"), Some("value")]);
