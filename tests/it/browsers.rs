@@ -181,9 +181,11 @@ fn a_thousand_half_handshakes_cost_little() {
     reset_peak(pid).expect("it runs");
     let idle = usage(pid).expect("it runs").rss_kb;
     let mut streams = half_handshakes(&node, 1000);
-    until("the end of all that exceed the limit", || {
+    // The handshakes within the limit end only by a timeout, for which a quick run does not wait.
+    let left_open = effort(limits::PENDING_INBOUND as usize, 0);
+    until("the end of the handshakes", || {
         streams.retain(is_open);
-        (streams.len() <= limits::PENDING_INBOUND as usize).then_some(())
+        (streams.len() <= left_open).then_some(())
     });
     node.done("whoami", &[]);
     let grown = peak_kb(pid).expect("it runs").saturating_sub(idle);

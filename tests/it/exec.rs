@@ -25,6 +25,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use warren_base::testing::effort;
+use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, until, warren};
 
@@ -151,15 +152,6 @@ fn entries(dir: impl AsRef<Path>) -> Vec<String> {
     entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into()).collect()
 }
 
-/// Repeats a command with a short time limit, which on a busy machine can pass before any device has answered.
-fn until_answered(run: impl Fn() -> Ended) -> Ended {
-    until("the answer of a device", || {
-        let ended = run();
-        let reason = ended.stderr.lines().last().unwrap_or_default();
-        (!reason.contains(" to answer")).then_some(ended)
-    })
-}
-
 #[track_caller]
 fn assert_prints(ended: &Ended, output: &str) {
     assert!(ended.code == Some(0) && ended.stdout == output, "{ended:?}");
@@ -241,22 +233,23 @@ fn a_signal_reaches_a_program_that_does_not_read_its_input() {
 
 #[test]
 fn devices_shows_tags_and_for_whom_a_board_is_busy() {
-    let mut dev = Machine::developer(&[]);
-    let pi = dev.board("pi", &["--tag", "Camera"]);
-    let mut job = dev.start_job(&[], "echo ready; cat");
-    job.line_with("ready");
-    let device = dev.until_device(&pi, |device| device.has("busy"));
-    assert_eq!((device.text("caller"), device.text("callerId")), ("dev", &*dev.node.peer));
-    assert!(device.texts("tags").len() > 1 && device.texts("tags")[0] == "camera", "{device:?}");
-    assert!(dev.run(&["devices"]).stdout.contains("busy for dev, tags camera "));
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let pi = dev.board("pi", &["--tag", "Camera"]);
+        let mut job = dev.start_job(&[], "echo ready; cat");
+        job.line_with("ready");
+        let device = dev.until_device(&pi, |device| device.has("busy"));
+        assert_eq!((device.text("caller"), device.text("callerId")), ("dev", &*dev.node.peer));
+        assert!(device.texts("tags").len() > 1 && device.texts("tags")[0] == "camera", "{device:?}");
+        assert!(dev.run(&["devices"]).stdout.contains("busy for dev, tags camera "));
 
-    let ended = until_answered(|| dev.job(&["--wait", "1"], "echo ran"));
-    assert_fails(&ended, 125, &["waiting for a free board; busy: pi"]);
-    let mut next = dev.start_job(&[], "echo ran");
-    next.until_logged("waiting for a free board; busy: pi");
-    job.close_input();
-    next.line_with("ran");
-    dev.until_device(&pi, |device| !device.has("busy"));
+        assert_fails(&dev.job(&["--wait", "1"], "echo ran"), 125, &["waiting for a free board; busy: pi"]);
+        let mut next = dev.start_job(&[], "echo ran");
+        next.until_logged("waiting for a free board; busy: pi");
+        job.close_input();
+        next.line_with("ran");
+        dev.until_device(&pi, |device| !device.has("busy"));
+    });
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::process::Stdio;
 
-use super::{Machine, assert_fails, assert_prints, until_answered};
+use warren_sim::in_virtual_time;
+
+use super::{Machine, assert_fails, assert_prints};
 use crate::net::{Json, PATIENCE, Program, until};
 
 /// Serves `work` with one worker. The command logs its start, waits for the file `go` in the caller's home, and
@@ -20,26 +22,28 @@ fn serve(machine: &Machine, caller: &Machine) -> Program {
 
 #[test]
 fn simultaneous_requests_go_to_different_devices_and_a_further_one_waits() {
-    let mut dev = Machine::developer(&[]);
-    let members = [dev.member("one", &[]), dev.member("two", &[]), dev.member("idle", &[])];
-    let servers = [serve(&members[0], &dev), serve(&members[1], &dev)];
-    let requests = [(); 3].map(|()| {
-        let mut command = dev.command(&["ask", "--any", "work"]);
-        command.stdin(Stdio::null());
-        Program::spawn("ask", command, &dev.node.dir)
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let members = [dev.member("one", &[]), dev.member("two", &[]), dev.member("idle", &[])];
+        let servers = [serve(&members[0], &dev), serve(&members[1], &dev)];
+        let requests = [(); 3].map(|()| {
+            let mut command = dev.command(&["ask", "--any", "work"]);
+            command.stdin(Stdio::null());
+            Program::spawn("ask", command, &dev.node.dir)
+        });
+        until("a request at each server", || {
+            servers.iter().all(|server| server.log() == "started\n").then_some(())
+        });
+        let ended = dev.run(&["ask", "--any", "--timeout", "1", "work"]);
+        assert_fails(&ended, 1, &["waiting for a free device; busy: "]);
+        dev.node.dir.file("go", "", 0o600);
+        for mut request in requests {
+            assert!(matches!(request.next_line().as_deref(), Some("one" | "two")));
+            assert_eq!(request.ends_within(PATIENCE), Some(0));
+        }
+        // No server has seen a request that went elsewhere.
+        assert_eq!(servers.map(|server| server.log()).concat(), "started\n".repeat(3));
     });
-    until("a request at each server", || {
-        servers.iter().all(|server| server.log() == "started\n").then_some(())
-    });
-    let ended = until_answered(|| dev.run(&["ask", "--any", "--timeout", "1", "work"]));
-    assert_fails(&ended, 1, &["waiting for a free device; busy: "]);
-    dev.node.dir.file("go", "", 0o600);
-    for mut request in requests {
-        assert!(matches!(request.next_line().as_deref(), Some("one" | "two")));
-        assert_eq!(request.ends_within(PATIENCE), Some(0));
-    }
-    // No server has seen a request that went elsewhere.
-    assert_eq!(servers.map(|server| server.log()).concat(), "started\n".repeat(3));
 }
 
 #[test]

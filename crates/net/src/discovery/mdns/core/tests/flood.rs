@@ -10,14 +10,19 @@ fn bogus(n: u32) -> Vec<u8> {
     announced(PeerId::random(), &addrs, 360)
 }
 
+/// Returns how long a flood lasts.
+fn flood_seconds() -> usize {
+    effort(4, 12)
+}
+
 /// Ada receives an announcement of a bogus peer every millisecond, each from the source that `from` returns. Bob
-/// joins after some seconds.
+/// joins for the last two seconds.
 fn flood(from: impl Fn(u32) -> [u8; 4]) -> (Node, Node) {
     let start = Instant::now();
     let mut ada = Node::new(1, start);
     ada.core.subnet_up(SEGMENT.index, Subnet { ip: ada.ip, prefix: 8 }, start);
     let mut now = start;
-    for n in 0..effort(2_000, 10_000) {
+    for n in 0..1000 * (flood_seconds() as u32 - 2) {
         now = run(&mut [&mut ada], now, start + n * Duration::from_millis(1), never);
         ada.core.handle_datagram(SEGMENT, source(from(n)), &bogus(n), now);
         let (peers, addrs, sources, transmits) = ada.core.sizes();
@@ -39,8 +44,8 @@ fn a_flood_from_one_source_is_limited_and_hides_no_peer() {
     assert!(ada.found(&bob).is_some() && bob.found(&ada).is_some());
     // Each of these may cost a dial.
     assert_eq!(ada.events.len(), limits::MDNS_PEERS_PER_SOURCE + 1);
-    // At most twelve seconds: as many answers, whatever else was sent.
-    assert!(ada.sent.len() < 30, "{}", ada.sent.len());
+    // One answer for each second, and Ada's own queries and announcements.
+    assert!(ada.sent.len() < flood_seconds() * 5 / 2, "{}", ada.sent.len());
 }
 
 #[test]
@@ -56,7 +61,7 @@ fn a_flood_from_forty_sources_hides_no_peer() {
 fn a_flood_from_forged_sources_is_limited() {
     let (ada, _) = flood(|n| [10, 1, (n >> 8) as u8, n as u8]);
     // Sources with a slot send twice, the others share one.
-    let most = 2 * limits::MDNS_SOURCES + limits::MDNS_NEW_BURST as usize + 12;
+    let most = 2 * limits::MDNS_SOURCES + limits::MDNS_NEW_BURST as usize + flood_seconds();
     assert!(ada.events.len() <= most, "{}", ada.events.len());
 }
 
