@@ -195,17 +195,8 @@ impl Query {
         let mut client = connect(self.control.clone())?;
         if goal == Goal::Hold || self.hold.is_some() {
             client.check_release()?;
-        } else {
-            // Calls come in bursts, and should not hold a slot for a check. An old node refuses the upgrade.
-            client.skip_release_check();
         }
-        let mut answer = match client.upgrade_to(upgrade) {
-            Err(CtlError::Refused(refusal)) if refusal.is("bad_value") => {
-                connect(self.control.clone())?.check_release()?;
-                return Err(CtlError::Refused(refusal));
-            }
-            answer => answer?.value,
-        };
+        let mut answer = client.upgrade_to_call(upgrade)?.value;
         while answer.has("waiting") {
             let awaited = answer.text("waiting");
             if limit.is_some_and(|limit| began.elapsed() >= limit) {

@@ -173,15 +173,8 @@ fn exchange(
     let mut peer = None;
     let response = client.and_then(|mut client| {
         let node_socket = client.socket_path();
-        // Calls come in bursts, and should not hold a slot for a check. An old node refuses the upgrade.
-        client.skip_release_check();
         client.answer_timeout = time.clamp(REPORT_TIME, limits::CONTROL_TIMEOUT);
-        client.upgrade_to(Upgrade::Request.object()).map_err(|error| match error {
-            CtlError::Refused(refusal) if refusal.is("bad_value") || refusal.is("bad_command") => {
-                CtlError::OldNode
-            }
-            error => error,
-        })?;
+        client.upgrade_to_call(Upgrade::Request.object())?;
         let mut node = client.into_stream()?;
         let head = head.number("length", request.len() as u32).number("timeoutMs", time.as_millis() as f64);
         let socket = node.get_mut();

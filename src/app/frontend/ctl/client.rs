@@ -324,6 +324,20 @@ impl ControlClient {
         self.exchange(&(upgrade.line() + "\n"), 0)
     }
 
+    /// Sends the upgrade of a call, and checks the node's release only if the node refuses the upgrade. Calls
+    /// come in bursts, and a check would hold one of the node's slots for clients.
+    pub(super) fn upgrade_to_call(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
+        let socket = self.socket_path();
+        let answer = self.exchange(&(upgrade.line() + "\n"), 0);
+        if let Err(CtlError::Refused(refusal)) = &answer
+            && (refusal.is("bad_value") || refusal.is("bad_command"))
+            && let Some(socket) = socket
+        {
+            Self::connect(socket)?.check_release()?;
+        }
+        answer
+    }
+
     /// Returns the connection after an upgrade, with its timeouts removed.
     pub(in crate::app::frontend) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
         let socket = self.stream.get_ref();
