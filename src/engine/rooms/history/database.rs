@@ -15,6 +15,7 @@ mod file;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod import;
+mod jobs;
 mod limits;
 mod masking;
 mod messages;

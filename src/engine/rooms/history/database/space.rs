@@ -7,7 +7,8 @@
 //! ceiling can be raised until the transaction ends.
 //!
 //! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
-//! download would erase the history. The files of the node's own jobs count as free space, since they give way.
+//! download would erase the history. What a running job takes counts as free space (see `jobs.rs`), and so does the
+//! cache of the node's own runner, since it gives way.
 //!
 //! Retained values are never evicted.
 
@@ -17,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{failure::Result, file::File, limits, sql::Sql};
+use super::{failure::Result, file::File, jobs::JoblessDisk, limits, sql::Sql};
 use crate::base::{
     faults::{Kind, faults},
     store::Disk,
@@ -93,6 +94,7 @@ pub(super) struct Space {
     is_disk_short_for_queue: bool,
     /// The directory in which the node's own runner has its jobs and their cache.
     pub(super) jobs_dir: Option<PathBuf>,
+    jobless_disk: JoblessDisk,
     /// A lower bound of the space that is left below the ceiling.
     spare_bytes: u64,
     /// The size of a row of the index of subjects that has not fitted. The next eviction makes space for it too.
@@ -135,7 +137,11 @@ impl Space {
         file.limit_wal(wal_limit, page_bytes)?;
         let is_on_fat = file.is_on_fat;
         let retained_ceiling = size_limit.min(allowed_by_disk).saturating_sub(wal_limit);
-        Ok(Space { page_bytes, min_file_bytes, wal_limit, is_on_fat, retained_ceiling, ..Space::default() })
+        let space =
+            Space { page_bytes, min_file_bytes, wal_limit, is_on_fat, retained_ceiling, ..Space::default() };
+        // A job may start before the first transaction.
+        space.disk_without_job(file, file.bytes(), size_limit);
+        Ok(space)
     }
 
     /// Returns the bytes that retained values may take. That is half of what the main file may grow to, since
@@ -171,10 +177,15 @@ impl Space {
         Ok(())
     }
 
+    fn disk_without_job(&self, file: &File, taken_bytes: u64, size_limit: u64) -> Option<Disk> {
+        let is_ample = |disk| allowed_of(disk, taken_bytes).usual >= size_limit;
+        self.jobless_disk.measure(&file.path, taken_bytes, is_ample)
+    }
+
     /// Measures the disk for a main file of `total` bytes.
     fn by_disk(&self, file: &File, total: u64, size_limit: u64) -> ByDisk {
-        let disk = Disk::of(&file.path);
         let taken_bytes = file.bytes();
+        let disk = self.disk_without_job(file, taken_bytes, size_limit);
         let Allowed { mut usual, for_retained } = allowed(disk, taken_bytes);
         let is_near_ceiling = usual < size_limit.min(taken_bytes + 2 * self.wal_limit);
         if is_near_ceiling
