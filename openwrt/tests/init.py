@@ -45,6 +45,7 @@ LEFT_OUT = {
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
     "relay-members": "the build `router` cannot relay, and the mode `relay` serves a family too",
     **dict.fromkeys(["allow-exec", "max-hold-time", "max-job-time", "tag", "unconfined-jobs"], "for test boards"),
+    "share-with-jobs": "`warren runner` has it too, and a router runs no job without that",
     "no-runner": "always, since jobs would fill the flash",
 }
 

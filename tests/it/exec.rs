@@ -13,6 +13,7 @@ mod permissions;
 mod projects;
 mod streams;
 mod uploads;
+mod views;
 mod workers;
 
 use std::{

@@ -690,6 +690,9 @@ node_arguments! {
     /// disk space for cached programs and data, as 500M (default: 1G)
     cache: Option<String> = value("size");
 
+    /// folder, file or device that jobs see, in addition to those of the node's option; may be repeated
+    share_with_jobs: Vec<String> = value("path");
+
     ..NODE_OPTIONS;
 }
 

@@ -179,6 +179,9 @@ options! {
     /// do not run those programs as the node's user; they run only while `warren runner` does
     no_runner: bool = switch().needs(features::EXEC);
 
+    /// folder, file or device that jobs see besides this machine's system and devices; may be repeated
+    share_with_jobs: Vec<String> = value("path").needs(features::EXEC);
+
     /// let jobs see and do all that their user can, also use sudo and read the node's key (default: jobs are confined)
     unconfined_jobs: bool = switch().needs(features::EXEC);
 

@@ -105,7 +105,7 @@ pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
 }
 
 /// Returns the paths of the files that options name.
-pub(super) fn named_files(options: &NodeOptions) -> OptionFiles {
+pub(in crate::app) fn named_files(options: &NodeOptions) -> OptionFiles {
     let NodeOptions { config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key, .. } = options;
     [config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key]
         .map(|path| path.as_deref().map(os_text::decode))

@@ -5,7 +5,7 @@
 
 use std::{
     ffi::{CString, OsStr},
-    io,
+    fs, io,
     os::{
         fd::BorrowedFd,
         unix::{ffi::OsStrExt, process::CommandExt as _},
@@ -15,6 +15,7 @@ use std::{
 };
 
 use rustix::{
+    io::Errno,
     process::{self, Pid},
     thread::{self, UnshareFlags},
 };
@@ -60,12 +61,42 @@ pub(crate) fn spawn(
 pub(crate) const INIT_CALLS: InitCalls = InitCalls { fork_into, start: start_job };
 
 fn fork_into(namespaces: UnshareFlags) -> io::Result<Option<Pid>> {
+    close_descriptors_at_exec()?;
     // SAFETY: the process has no other thread, which could use its files or hold a lock in the child.
     let child = unsafe {
         thread::unshare_unsafe(namespaces)?;
         libc::fork()
     };
-    if child < 0 { Err(io::Error::last_os_error()) } else { Ok(Pid::from_raw(child)) }
+    match child {
+        ..0 => Err(io::Error::last_os_error()),
+        0 => leave_session_keyring().map(|()| None),
+        _ => Ok(Pid::from_raw(child)),
+    }
+}
+
+/// Keeps the descriptors that the node has inherited, as from a start script, from the programs of this process.
+fn close_descriptors_at_exec() -> io::Result<()> {
+    for entry in fs::read_dir("/proc/self/fd")? {
+        if let Some(number) = entry?.file_name().to_str().and_then(|name| name.parse().ok())
+            && number > libc::STDERR_FILENO
+        {
+            // SAFETY: this takes no pointer, and closes nothing in this process.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the session keyring, which has the keys of the login that has started the node, by an empty one.
+fn leave_session_keyring() -> io::Result<()> {
+    let operation = libc::c_ulong::from(libc::KEYCTL_JOIN_SESSION_KEYRING);
+    // SAFETY: a null pointer asks for a keyring without a name.
+    if unsafe { libc::syscall(libc::SYS_keyctl, operation, ptr::null::<libc::c_char>()) } >= 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    // The kernel has no keyrings, or a container forbids them to the job too.
+    if matches!(Errno::from_io_error(&error), Some(Errno::NOSYS | Errno::PERM)) { Ok(()) } else { Err(error) }
 }
 
 /// Starts the program of a job in a session of its own, with only the variables that `command` sets.

@@ -52,7 +52,7 @@ impl UsersBoard {
 }
 
 /// Returns the processes of this machine whose command line has this text.
-fn processes_with(text: &str) -> Vec<Pid> {
+pub(super) fn processes_with(text: &str) -> Vec<Pid> {
     let has_text = |name: &String| {
         fs::read_to_string(format!("/proc/{name}/cmdline")).is_ok_and(|line| line.contains(text))
     };
@@ -78,7 +78,7 @@ fn a_job_of_an_ordinary_users_node_reaches_nothing_of_that_node() {
     let leave = "cp token /tmp/left; cp token /var/tmp/left; cp token /dev/shm/left; cp token ~/left; id -u";
     assert_prints(&dev.job(&["--send", "token"], leave), &format!("{USER}\n"));
     let script = format!(
-        "cd {}; ls -A; cat /tmp/left /var/tmp/left /dev/shm/left ~/left /proc/1/exe 2>/dev/null
+        "ls -A {} 2>/dev/null; cd /etc; cat /tmp/left /var/tmp/left /dev/shm/left ~/left /proc/1/exe 2>/dev/null
         umount . 2>/dev/null && echo unmounted
         unshare -Urm sh -c 'umount -l . && echo unmounted' 2>/dev/null
         grep -l -- --state-di[r] /proc/[0-9]*/cmdline; kill -0 {} 2>/dev/null && echo signals

@@ -1,9 +1,11 @@
 //! A board whose jobs share a nearly full disk with its history.
 
-use std::{fs, process::Command};
+use std::{fs, path::Path, process::Command};
 
-use super::{Machine, assert_prints, entries};
-use crate::net::{Dir, Node, until};
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{Machine, assert_prints, confinement::processes_with, entries};
+use crate::net::{Dir, Node, PATIENCE, until};
 
 const MB: usize = 1 << 20;
 
@@ -26,6 +28,23 @@ impl Drop for Card {
     fn drop(&mut self) {
         // If it stays, so does the directory, which is temporary.
         let _ = Command::new("umount").args(["--lazy", &self.0]).status();
+    }
+}
+
+/// A process that stands still until this is dropped.
+struct Paused(Pid);
+
+impl Paused {
+    fn new(process: Pid) -> Self {
+        kill_process(process, Signal::STOP).expect("it runs");
+        Paused(process)
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        // The process may have been killed.
+        let _ = kill_process(self.0, Signal::CONT);
     }
 }
 
@@ -77,6 +96,17 @@ fn the_cache_gives_way_to_the_history_after_jobs_and_between_them() {
     chat(&pi, 200);
 }
 
+/// Returns commands that take so many bytes of the disk, each in its own way.
+fn writers(bytes: usize) -> [String; 5] {
+    [
+        format!("head -c {bytes} /dev/zero >log"),
+        format!("exec 3>log; rm log; head -c {bytes} /dev/zero >&3"),
+        format!("head -c {bytes} /dev/zero | split -b 100000 - /var/tmp/part"),
+        format!("mkdir closed; head -c {bytes} /dev/zero >closed/log; chmod 0 closed"),
+        format!("for part in $(seq {}); do fallocate -l {MB} /tmp/$part; done", bytes / MB),
+    ]
+}
+
 #[test]
 #[ignore = "needs root"]
 fn the_files_of_a_running_job_cost_no_message() {
@@ -87,4 +117,35 @@ fn the_files_of_a_running_job_cost_no_message() {
     job.line_with("ready");
     assert!(card.free_bytes() < 10 * MB);
     chat(&pi, 200);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_job_that_fills_the_disk_is_stopped_and_costs_no_message() {
+    let mut dev = Machine::developer(&[]);
+    let (card, pi) = board_on_card(&mut dev);
+    chat(&pi, 100);
+    let mut random = fastrand::Rng::with_seed(1);
+    for writer in writers(random.usize(20 * MB..200 * MB)) {
+        // A job that has freed the space by its end may pass.
+        let end = if writer.contains("rm log") || random.bool() { "cat" } else { "exit 0" };
+        let mut job = dev.start_job(&[], &format!("{writer}; {end}"));
+        assert_eq!(job.ends_within(PATIENCE), Some(125), "{writer}");
+        job.until_logged("the board's disk was nearly full and its history needs the space");
+        assert!(card.free_bytes() > 15 * MB, "{writer}");
+    }
+
+    // A writer is faster than the runner, which stands still while messages arrive.
+    let writer = &writers(card.free_bytes() - 4 * MB)[1];
+    let mut job =
+        dev.start_job(&[], &format!("echo ready; until [ -e /go ]; do sleep 0.05; done; {writer}; cat"));
+    job.line_with("ready");
+    let [runner] = processes_with(&format!("--dir={}", pi.jobs_dir()))[..] else { panic!("not one runner") };
+    let paused = Paused::new(runner);
+    let folder = entries(pi.jobs_dir()).into_iter().find(|name| name.starts_with("job-")).expect("a job");
+    fs::write(Path::new(&pi.jobs_dir()).join(folder).join("root").join("go"), "").expect("written");
+    until("a full card", || (card.free_bytes() < 5 * MB).then_some(()));
+    chat(&pi, 200);
+    drop(paused);
+    assert_eq!(job.ends_within(PATIENCE), Some(125));
 }

@@ -24,7 +24,7 @@ use self::{
     results::Results,
     session::{Ending, Session},
 };
-use super::wire::Exit;
+use super::{places::SHARING_HINT, wire::Exit};
 use crate::{
     app::{
         cli::Exec,
@@ -197,7 +197,7 @@ impl Call {
 }
 
 fn is_success(exit: &Exit) -> bool {
-    exit.code == 0 && exit.signal == 0 && !exit.is_timed_out && !exit.is_abandoned
+    exit.code == 0 && exit.signal == 0 && !exit.was_stopped()
 }
 
 /// Returns the exit code for the end of a job. After a failure, it also names the board, which may be the cause.
@@ -206,15 +206,22 @@ fn exit_code(exit: &Exit, peer: &str, board: &str) -> u8 {
         (TIMED_OUT, "was killed, because it took longer than --timeout allows".into())
     } else if exit.is_abandoned {
         (FAILED, "was killed, because the board had lost contact with this command".into())
+    } else if exit.is_out_of_space {
+        (
+            FAILED,
+            "was stopped, because the board's disk was nearly full and its history needs the space".into(),
+        )
     } else if exit.signal != 0 {
         (SIGNALLED | exit.signal as u8, format!("was ended by signal {}", exit.signal))
     } else {
         (u8::try_from(exit.code).unwrap_or(u8::MAX), format!("has exited with {}", exit.code))
     };
-    if code != 0 {
+    if code != 0 && exit.was_confined && !exit.was_stopped() && !super::was_interrupted() {
+        notices::print(&format!("the program on {board} {how} ({SHARING_HINT})"));
+    } else if code != 0 {
         notices::print(&format!("the program on {board} {how}"));
     }
-    if !exit.is_timed_out && !exit.is_abandoned {
+    if !exit.was_stopped() {
         notices::record_exit(peer, board, code);
     }
     code

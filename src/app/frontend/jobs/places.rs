@@ -20,8 +20,14 @@ pub(super) const HOME: &str = "/.warren/home";
 /// The job's `$TMPDIR`.
 pub(super) const TEMPORARY: &str = "/tmp";
 
+/// The job's other temporary folder, which programs prefer for large files.
+pub(super) const LASTING_TEMPORARY: &str = "/var/tmp";
+
 /// The working directory of a job whose caller names none.
 pub(super) const DEFAULT_WORK_DIR: &str = "/.warren/work";
+
+/// Tells the caller of a confined job that has failed what may be missing.
+pub(super) const SHARING_HINT: &str = "a job sees only its own files and the board's system and devices; the board's option --share-with-jobs adds a folder";
 
 const SYSTEM_DIRS: [&str; 14] = [
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/nix", "/proc", "/run", "/sbin",

@@ -7,9 +7,10 @@
 //! 1. `plan` checks where its files belong.
 //! 2. `download` receives those that the `cache` lacks.
 //! 3. `folder` copies them into the job's folder, in the `workspace`.
-//! 4. `launch` and `streams` prepare the start, and `init` starts the program, in the job's own `view` of the files.
-//! 5. `supervision` passes input and signals, and `report` returns outputs and results.
-//! 6. `processes` kills what is left.
+//! 4. `layout` lists what it sees of the board, without the entries that a `survey` finds and `privacy` rules out.
+//! 5. `launch` and `streams` prepare the start, and `init` starts the program, in the job's own `view` of the files.
+//! 6. `supervision` passes input and signals and watches the disk's `space`, and `report` returns outputs and results.
+//! 7. `processes` kills what is left.
 
 mod account;
 mod cache;
@@ -17,11 +18,16 @@ mod download;
 mod folder;
 mod init;
 mod launch;
+mod layout;
+mod mounts;
 mod plan;
+mod privacy;
 mod processes;
 mod report;
+mod space;
 mod streams;
 mod supervision;
+mod survey;
 mod view;
 mod workspace;
 
@@ -45,8 +51,12 @@ use self::{
     account::Account,
     download::Download,
     init::Init,
+    layout::Layout,
+    privacy::Visitor,
     report::{Report, Reporter},
+    space::{HistoryLock, Reserve},
     streams::Streams,
+    survey::Survey,
     workspace::Workspace,
 };
 use super::{
@@ -93,6 +103,7 @@ struct Runner {
     /// `None` until the directory could be opened. Each job tries again, and its caller learns of a failure.
     workspace: Option<Workspace>,
     is_subreaper: bool,
+    survey: Survey,
 }
 
 /// A job whose program is running.
@@ -101,6 +112,8 @@ struct Started {
     init: Init,
     streams: Streams,
     reporter: Reporter,
+    /// `None` if the node has no history on a disk.
+    reserve: Option<Reserve>,
 }
 
 /// Runs jobs until a signal arrives or, for a node's own runner, until that node stops.
@@ -114,11 +127,15 @@ pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
         return Ok(());
     }
     let user = runner.account.as_ref().map_or(rustix::process::geteuid().as_raw(), |account| account.user);
+    let shared = options.share_with_jobs.iter().map(|path| path::absolute(os_text::decode(path)));
+    let shared: Vec<PathBuf> =
+        shared.collect::<Result<_, _>>().map_err(|e| CtlError::Usage(format!("--share-with-jobs: {e}")))?;
     let mut settings = RunnerSettings::default();
     let attach = |settings: &mut RunnerSettings| -> Result<ControlClient, CtlError> {
         let mut client = connect(options.control.clone())?;
         let upgrade = Object::new().text("upgrade", "runner").number("user", user);
         *settings = RunnerSettings::parse(&client.upgrade_to(upgrade)?.line);
+        settings.shared.extend_from_slice(&shared);
         Ok(client)
     };
     runner.workspace().map_err(|e| CtlError::Failed(e.to_string()))?;
@@ -145,7 +162,8 @@ impl Runner {
         let setup_error = |e: io::Error| CtlError::Failed(format!("cannot run jobs: {e}"));
         on_thread::start_reactor().map_err(setup_error)?;
         clean_up_at_signal().map_err(setup_error)?;
-        Ok(Runner { dir, cache_bytes, account, workspace: None, is_subreaper: processes::adopt_orphans() })
+        let is_subreaper = processes::adopt_orphans();
+        Ok(Runner { dir, cache_bytes, account, workspace: None, is_subreaper, survey: Survey::default() })
     }
 
     /// Runs jobs until the connection to the node closes.
@@ -178,8 +196,8 @@ impl Runner {
     /// be on their way while the next job runs.
     fn run(&mut self, peer: &str, socket: UnixStream, settings: &RunnerSettings) -> io::Result<()> {
         let (mut reader, writer) = wire::open(socket)?;
-        let Started { job, init, streams, reporter } = match self.start(peer, &mut reader, &writer, settings)
-        {
+        let started = self.start(peer, &mut reader, &writer, settings);
+        let Started { job, init, streams, reporter, reserve } = match started {
             Ok(started) => started,
             Err(e) => {
                 self.trim_cache();
@@ -198,7 +216,8 @@ impl Runner {
         let _ = writer
             .send(Kind::Started, &job.terminal.as_ref().map(Message::encode_to_vec).unwrap_or_default());
         let supervised = Report::begin(reporter, outputs, job.results).and_then(|report| {
-            Ok((supervision::supervise(&init, input, terminal, (reader, writer), limit)?, report))
+            let connection = (reader, writer);
+            Ok((supervision::supervise(&init, input, terminal, connection, limit, reserve.as_ref())?, report))
         });
         // Only the init of a confined job is sure to have killed everything. Its own end takes the kernel some
         // milliseconds, for which the caller need not wait.
@@ -206,6 +225,10 @@ impl Runner {
             !settings.is_unconfined && supervised.as_ref().is_ok_and(|(ending, _)| ending.is_complete);
         if !is_complete {
             self.kill_job(&init, &dir);
+        }
+        // The history cannot wait until a slow caller has fetched the results.
+        if supervised.as_ref().is_ok_and(|(ending, _)| ending.exit.is_out_of_space) {
+            folder::remove(&dir.join(folder::ROOT));
         }
         self.trim_cache();
         let not_stopping = NOT_STOPPING.lock();
@@ -215,7 +238,7 @@ impl Runner {
             describe_exit(&ending.exit),
             began.elapsed().as_millis()
         ));
-        report.finish(ending.exit);
+        report.finish(Exit { was_confined: !settings.is_unconfined, ..ending.exit });
         drop(not_stopping);
         if is_complete {
             processes::kill_all(init.pid);
@@ -244,11 +267,18 @@ impl Runner {
             None if !settings.is_unconfined => Account::in_place_of_root(),
             account => account,
         };
+        let history_lock = settings.history.as_deref().and_then(HistoryLock::take);
         let workspace = self.workspace()?;
         let (plan, dir) = workspace.prepare(&job, account.as_ref(), Download::new(reader, writer))?;
         // A process of a job that is not confined might outlast it, and change the folder later.
         let spare = if settings.is_unconfined { None } else { workspace.slot_for(&job, &plan, &dir) };
-        let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), settings);
+        let layout = if settings.is_unconfined {
+            None
+        } else {
+            Some(Layout::new(settings, &self.dir, &Visitor::new(account.as_ref()), &mut self.survey)?)
+        };
+        let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), layout);
+        let reserve = history_lock.as_ref().map(HistoryLock::reserve);
         let (streams, program_streams) = streams::open(&job, account.as_ref())?;
         let init = {
             let _not_stopping = NOT_STOPPING.lock();
@@ -256,9 +286,10 @@ impl Runner {
         };
         init.launch(&launch).inspect_err(|_| self.kill_job(&init, dir.path()))?;
         let owner = account.map(|account| account.user);
+        let work_dir = plan.work_dir().into();
         let reporter =
-            Reporter { writer: writer.clone(), dir, work_dir: plan.work_dir().into(), owner, spare };
-        Ok(Started { job, init, streams, reporter })
+            Reporter { writer: writer.clone(), dir, work_dir, owner, spare, _history_lock: history_lock };
+        Ok(Started { job, init, streams, reporter, reserve })
     }
 
     /// Kills all processes of the job with this init and this folder.
@@ -302,6 +333,9 @@ fn describe_exit(exit: &Exit) -> String {
     match exit.signal {
         _ if exit.is_timed_out => "was killed at its time limit".into(),
         _ if exit.is_abandoned => "was killed, because its caller is gone".into(),
+        _ if exit.is_out_of_space => {
+            "was stopped, because the history needs the disk's last free space".into()
+        }
         0 => format!("has ended with status {}", exit.code),
         signal => format!("was ended by signal {signal}"),
     }

@@ -19,7 +19,10 @@ use tinyjson::JsonValue;
 
 use super::dispatch::Dispatcher;
 use crate::{
-    app::frontend::json::{self, Object, Reading, value::string},
+    app::{
+        config::{file::named_files, reload::ReadOptions},
+        frontend::json::{self, Object, Reading, value::string},
+    },
     base::{files::os_text, logs, on_thread, spawn::Spawn},
     engine::{
         api::{Answer, Handle, Refusal, boards::BoardEvent},
@@ -47,12 +50,18 @@ pub(in crate::app::frontend) struct RunnerSettings {
     pub(in crate::app::frontend) secrets: Vec<PathBuf>,
     /// The home directory of the node's user.
     pub(in crate::app::frontend) home: Option<PathBuf>,
+    /// The folders for received files. Like `home`, a job sees one only if `shared` names exactly that folder.
+    pub(in crate::app::frontend) inboxes: Vec<PathBuf>,
+    /// The paths of `--share-with-jobs`.
+    pub(in crate::app::frontend) shared: Vec<PathBuf>,
+    /// The directory of the history, whose disk a job must not fill.
+    pub(in crate::app::frontend) history: Option<PathBuf>,
 }
 
 impl RunnerSettings {
     fn new(config: &Config) -> Self {
         let mut secrets = Vec::from_iter(config.kept.as_ref().map(|kept| match kept.peers.extension() {
-            // The files beside a key are in a folder that the node's user owns, which is hidden for that reason.
+            // The files beside a key are hidden by their modes.
             Some(_) => kept.clock.clone(),
             None => kept.peers.with_file_name(""),
         }));
@@ -62,13 +71,19 @@ impl RunnerSettings {
         if let ControlSocket::At(socket) | ControlSocket::Usual(socket) = &config.control {
             secrets.push(socket.clone());
         }
-        secrets.extend(
-            [&config.history, &config.private_rooms, &config.source.file].into_iter().flatten().cloned(),
-        );
+        let others = [&config.history, &config.private_rooms, &config.source.file, &config.identity_out];
+        secrets.extend(others.into_iter().flatten().cloned());
+        let options = &ReadOptions::of(&config.source).all;
+        secrets.extend(named_files(options).into_iter().flatten());
+        let inboxes = config.file_rules.iter().filter_map(|rule| rule.dir.as_ref());
         secrets.extend(env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from));
+        let shared = options.share_with_jobs.iter().map(os_text::decode);
         RunnerSettings {
             is_unconfined: config.unconfined_jobs,
             secrets: secrets.iter().filter_map(|path| path::absolute(path).ok()).collect(),
+            inboxes: inboxes.map(os_text::decode).collect(),
+            shared: shared.filter_map(|path| path::absolute(path).ok()).collect(),
+            history: config.history.as_ref().and_then(|dir| path::absolute(dir).ok()),
             home: env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()),
         }
     }
@@ -76,17 +91,26 @@ impl RunnerSettings {
     /// Reads the fields of [`Self::add_to`]. Without them, jobs are confined.
     pub(in crate::app::frontend) fn parse(line: &str) -> Self {
         let fields = line.parse().unwrap_or(JsonValue::Null);
+        let paths = |name| fields.texts(name).into_iter().map(os_text::decode).collect();
+        let path = |name| fields.has(name).then(|| os_text::decode(fields.text(name)));
         RunnerSettings {
             is_unconfined: fields.has("unconfined"),
-            secrets: fields.texts("secrets").into_iter().map(os_text::decode).collect(),
-            home: fields.has("home").then(|| os_text::decode(fields.text("home"))),
+            secrets: paths("secrets"),
+            home: path("home"),
+            inboxes: paths("inboxes"),
+            shared: paths("shared"),
+            history: path("history"),
         }
     }
 
     fn add_to(&self, object: Object) -> Object {
+        let text = |path: &PathBuf| string(&os_text::encode(path));
         object
             .flag_if("unconfined", self.is_unconfined)
-            .array("secrets", self.secrets.iter().map(|path| string(&os_text::encode(path))))
+            .array("secrets", self.secrets.iter().map(text))
+            .array("inboxes", self.inboxes.iter().map(text))
+            .array("shared", self.shared.iter().map(text))
+            .maybe("history", self.history.as_ref().map(os_text::encode).as_ref())
             .maybe("home", self.home.as_ref().map(os_text::encode).as_ref())
     }
 }

@@ -269,6 +269,20 @@ pub(super) struct Exit {
     /// Whether the runner has killed the program because the caller was gone or silent.
     #[prost(bool, tag = "4")]
     pub(super) is_abandoned: bool,
+    /// Whether the runner has stopped the job because it took the disk space of the board's history. `signal` is
+    /// then SIGKILL.
+    #[prost(bool, tag = "5")]
+    pub(super) is_out_of_space: bool,
+    /// Whether the job has seen only a part of the board's files, which may be why it has failed.
+    #[prost(bool, tag = "6")]
+    pub(super) was_confined: bool,
+}
+
+impl Exit {
+    /// Whether the runner has ended the job, as opposed to the program or a signal.
+    pub(super) fn was_stopped(&self) -> bool {
+        self.is_timed_out || self.is_abandoned || self.is_out_of_space
+    }
 }
 
 pub(super) struct FrameReader {

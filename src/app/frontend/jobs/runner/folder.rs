@@ -37,7 +37,7 @@ pub(super) const SPARE_PREFIX: &str = "spare-";
 /// The entry of a job's folder that has its files.
 pub(super) const ROOT: &str = "root";
 
-const FOLDER_MODE: u32 = 0o755;
+pub(super) const FOLDER_MODE: u32 = 0o755;
 
 /// How long to wait for the file system's clock to tick. With a coarser clock, no folder is used again.
 const TICK_WAIT: Duration = Duration::from_millis(25);

@@ -33,11 +33,12 @@ use rustix::{
     thread::{self, CapabilitySet, CapabilitySets, UnshareFlags},
 };
 
-use super::{Account, processes, streams::ProgramStreams, view};
+use super::{Account, layout::Layout, processes, streams::ProgramStreams, view};
 use crate::{
     app::frontend::{
         jobs::{
             executable::Executable,
+            places::SHARING_HINT,
             runners::own_program,
             wire::{Exit, path_of},
         },
@@ -54,7 +55,8 @@ const REMEDIES: &str = "its owner can allow user namespaces, run 'warren runner 
 
 /// The operations that need unsafe code. The binary supplies them.
 pub struct InitCalls {
-    /// Enters new namespaces and forks. Returns the child's ID in the parent, and `None` in the child.
+    /// Enters new namespaces and forks. Returns the child's ID in the parent, and `None` in the child. The child's
+    /// programs inherit neither the session keyring nor any descriptor but the standard ones.
     pub fork_into: fn(UnshareFlags) -> io::Result<Option<Pid>>,
     /// Starts a program in a session of its own. The flag makes its output the session's terminal.
     pub start: fn(Command, bool) -> io::Result<Pid>,
@@ -78,11 +80,9 @@ pub(super) struct Launch {
     pub(super) account: Option<Account>,
     #[prost(bool, tag = "6")]
     pub(super) has_terminal: bool,
-    #[prost(bool, tag = "7")]
-    pub(super) is_confined: bool,
-    /// The board's paths that a confined job does not see.
-    #[prost(bytes = "vec", repeated, tag = "8")]
-    pub(super) covered: Vec<Vec<u8>>,
+    /// What the job sees of the board. `None` if the job is not confined.
+    #[prost(message, optional, tag = "7")]
+    pub(super) layout: Option<Layout>,
 }
 
 #[derive(prost::Message)]
@@ -142,8 +142,8 @@ fn serve(calls: &InitCalls) -> io::Result<()> {
     let input = OwnedFd::from(passed.pop().ok_or(io::ErrorKind::InvalidInput)?);
     let launch: Launch = receive(&runner)?;
     let fail = |why| send(&runner, &Start { failure: Some(why) });
-    if launch.is_confined {
-        match confine(&launch, calls) {
+    if let Some(layout) = &launch.layout {
+        match confine(layout, calls) {
             Ok(None) => {}
             Ok(Some(init)) => {
                 drop(input);
@@ -166,10 +166,10 @@ fn serve(calls: &InitCalls) -> io::Result<()> {
 }
 
 /// Forks the real init, in new namespaces and in the job's view of the files. The parent gets the child's ID.
-fn confine(launch: &Launch, calls: &InitCalls) -> io::Result<Option<Pid>> {
+fn confine(layout: &Layout, calls: &InitCalls) -> io::Result<Option<Pid>> {
     let user = process::geteuid();
     let group = process::getegid();
-    let mut namespaces = UnshareFlags::NEWNS | UnshareFlags::NEWPID;
+    let mut namespaces = UnshareFlags::NEWNS | UnshareFlags::NEWPID | UnshareFlags::NEWIPC;
     namespaces.set(UnshareFlags::NEWUSER, !user.is_root());
     if let Some(init) = (calls.fork_into)(namespaces)? {
         return Ok(Some(init));
@@ -180,7 +180,7 @@ fn confine(launch: &Launch, calls: &InitCalls) -> io::Result<Option<Pid>> {
         fs::write("/proc/self/uid_map", format!("{0} {0} 1", user.as_raw()))?;
         fs::write("/proc/self/gid_map", format!("{0} {0} 1", group.as_raw()))?;
     }
-    view::enter(&launch.covered.iter().map(|path| path_of(path)).collect::<Vec<_>>())?;
+    view::enter(layout)?;
     Ok(None)
 }
 
@@ -193,7 +193,7 @@ fn drop_privileges(launch: &Launch) -> io::Result<()> {
         thread::set_thread_gid(Gid::from_raw(account.group))?;
         thread::set_thread_uid(Uid::from_raw(account.user))?;
     }
-    if launch.is_confined {
+    if launch.layout.is_some() {
         let none = CapabilitySet::empty();
         thread::set_capabilities(
             None,
@@ -217,7 +217,7 @@ fn start(launch: &Launch, input: OwnedFd, calls: &InitCalls) -> io::Result<Pid> 
     }
     env::set_current_dir(path_of(&launch.work_dir))
         .and_then(|()| (calls.start)(command, launch.has_terminal))
-        .map_err(|e| explain_start_failure(e, program))
+        .map_err(|e| explain_start_failure(e, program, launch.layout.is_some()))
 }
 
 /// Reports the program's start, passes signals on to it, and waits for its end. Orphans are reaped meanwhile.
@@ -257,17 +257,18 @@ fn end_job(program: Pid) {
 }
 
 /// Explains why the kernel has refused to start a program that exists.
-fn explain_start_failure(error: io::Error, program: &Path) -> io::Error {
+fn explain_start_failure(error: io::Error, program: &Path, is_confined: bool) -> io::Error {
     let executable = fs::File::open(program).and_then(|file| Executable::read(&file)).unwrap_or_default();
+    let hint = if is_confined { format!(" ({SHARING_HINT})") } else { String::new() };
     io::Error::other(match (Errno::from_io_error(&error), executable.loader) {
         (Some(Errno::NOENT), Some(loader)) if executable.architecture.is_none() => {
             format!(
-                "the board lacks '{loader}', which has to run it; check its first line, and that lines end without CR"
+                "the board lacks '{loader}', which has to run it; check its first line, and that lines end without CR{hint}"
             )
         }
         (Some(Errno::NOENT), Some(loader)) => {
             format!(
-                "the board lacks '{loader}', which has to load it; install that, or build for a musl target"
+                "the board lacks '{loader}', which has to load it; install that, or build for a musl target{hint}"
             )
         }
         (Some(Errno::NOEXEC), _) => {

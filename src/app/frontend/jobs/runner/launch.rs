@@ -1,18 +1,10 @@
-//! Turns a job into the instructions for its init: the program's path, its variables, and what it must not see.
+//! Turns a job into the instructions for its init: the program's path, its variables, and what it sees.
 
-use std::{
-    collections::BTreeMap,
-    env,
-    os::unix::{ffi::OsStringExt, fs::MetadataExt},
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, env, os::unix::ffi::OsStringExt};
 
-use rustix::process::geteuid;
-
-use super::{Account, folder::JobDir, init::Launch, plan::Plan, processes::JOB_VARIABLE, view};
+use super::{Account, folder::JobDir, init::Launch, layout::Layout, plan::Plan, processes::JOB_VARIABLE};
 use crate::app::frontend::jobs::{
-    places::{HOME, TEMPORARY, is_system_path, under},
-    runners::RunnerSettings,
+    places::{HOME, TEMPORARY, under},
     wire::{Job, LIBRARY_PATH, bytes_of, path_of},
 };
 
@@ -24,17 +16,18 @@ const SHELL: &str = "/bin/sh";
 /// The `PATH` of a job whose runner has none.
 const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
-/// Describes the start of a job whose files are in `dir`.
+/// Describes the start of a job whose files are in `dir`. Without a `layout`, the job is not confined.
 pub(super) fn describe(
     job: &Job,
     plan: &Plan,
     dir: &JobDir,
     peer: &str,
     account: Option<&Account>,
-    settings: &RunnerSettings,
+    layout: Option<Layout>,
 ) -> Launch {
+    let is_confined = layout.is_some();
     // A job that is not confined finds its files in its folder, where they keep their places relative to each other.
-    let root = if settings.is_unconfined { dir.root() } else { "/".into() };
+    let root = if is_confined { "/".into() } else { dir.root() };
     let seen_at = |place: &[u8]| bytes_of(&under(&root, path_of(place)));
     let work_dir = seen_at(&bytes_of(plan.work_dir()));
     let program = match job.files.first() {
@@ -43,7 +36,7 @@ pub(super) fn describe(
         _ => seen_at(&job.program),
     };
     let mut variables = variables(job, &work_dir, &seen_at);
-    if settings.is_unconfined && !job.library_dirs.is_empty() {
+    if !is_confined && !job.library_dirs.is_empty() {
         // The paths in the programs' own search paths do not exist here.
         let mut dirs = Vec::from_iter(variables.remove(LIBRARY_PATH.as_bytes()));
         dirs.extend(job.library_dirs.iter().map(|dir| seen_at(dir)));
@@ -52,12 +45,6 @@ pub(super) fn describe(
     variables.extend(account.map(|account| ("USER".into(), account.name.clone().into())));
     variables.insert("WARREN_PEER".into(), peer.into());
     variables.insert(JOB_VARIABLE.into(), work_dir.clone());
-    let user = account.map_or(geteuid().as_raw(), |account| account.user);
-    let covered = if settings.is_unconfined {
-        Vec::new()
-    } else {
-        view::covered_paths(&secrets(dir, user, settings), user)
-    };
     Launch {
         program,
         arguments: job.arguments.clone(),
@@ -65,8 +52,7 @@ pub(super) fn describe(
         work_dir,
         account: account.cloned(),
         has_terminal: job.terminal.is_some(),
-        is_confined: !settings.is_unconfined,
-        covered: covered.iter().map(|path| bytes_of(path)).collect(),
+        layout,
     }
 }
 
@@ -89,16 +75,4 @@ fn variables(job: &Job, work_dir: &[u8], seen_at: &dyn Fn(&[u8]) -> Vec<u8>) -> 
         }
     }
     variables
-}
-
-/// Returns the paths that a confined job of `user` must not reach.
-fn secrets(dir: &JobDir, user: u32, settings: &RunnerSettings) -> Vec<PathBuf> {
-    let mut secrets = settings.secrets.clone();
-    secrets.extend(dir.path().parent().map(Path::to_owned));
-    // The home of a service's user can be `/` or `/usr/sbin`.
-    secrets.extend(settings.home.clone().filter(|home| !is_system_path(home)));
-    // A job that can replace warren gets the key at the node's next start.
-    let is_owned = |program: &PathBuf| program.metadata().is_ok_and(|metadata| metadata.uid() == user);
-    secrets.extend(env::current_exe().ok().filter(is_owned));
-    secrets
 }

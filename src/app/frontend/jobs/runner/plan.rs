@@ -12,7 +12,7 @@ use std::{
 use ring::digest::SHA256_OUTPUT_LEN;
 
 use crate::app::frontend::jobs::{
-    places::{self, DEFAULT_WORK_DIR, HOME, TEMPORARY},
+    places::{self, DEFAULT_WORK_DIR, HOME, LASTING_TEMPORARY, TEMPORARY},
     wire::{self, FileEntry, JOB_FILES, Job, bytes_of, path_of},
 };
 
@@ -36,7 +36,7 @@ impl Plan {
             return Err(wire::violation());
         }
         let mut plan = Plan { work_dir: work_dir.into(), entries: BTreeMap::new() };
-        for folder in [work_dir, Path::new(HOME), Path::new(TEMPORARY)] {
+        for folder in [work_dir, Path::new(HOME), Path::new(TEMPORARY), Path::new(LASTING_TEMPORARY)] {
             plan.add(&[FileEntry { place: bytes_of(folder), ..FileEntry::default() }])?;
         }
         Ok(plan)

@@ -18,6 +18,7 @@ use rustix::{
 
 use super::{
     folder::{JobDir, SPARE_PREFIX},
+    space::HistoryLock,
     workspace::Spare,
 };
 use crate::{
@@ -44,6 +45,8 @@ pub(super) struct Reporter {
     pub(super) owner: Option<u32>,
     /// The slot that gets the folder afterwards, if it is to be kept.
     pub(super) spare: Option<Spare>,
+    /// It is the last field, so that it is dropped after the folder.
+    pub(super) _history_lock: Option<HistoryLock>,
 }
 
 impl Report {

@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    future,
     io::{self, Write},
     time::{Duration, Instant},
 };
@@ -13,6 +14,7 @@ use smol::future::{block_on, or};
 
 use super::{
     init::Init,
+    space::Reserve,
     streams::{self, Input},
 };
 use crate::{
@@ -30,23 +32,30 @@ pub(super) struct Ending {
     _open_input: Sender<Vec<u8>>,
 }
 
-/// Waits until the program exits, its time `limit` ends, or its caller is gone. This kills nothing.
+/// Waits until the program exits, its time `limit` ends, it reaches the `reserve` of the disk, or its caller is gone.
+/// This kills nothing.
 pub(super) fn supervise(
     init: &Init,
     input: Input,
     terminal: Option<File>,
     (reader, writer): (FrameReader, FrameWriter),
     limit: Option<Duration>,
+    reserve: Option<&Reserve>,
 ) -> io::Result<Ending> {
     let (piece_sender, pieces) = async_channel::bounded(INPUT_WINDOW);
     let (signal_sender, signals) = async_channel::bounded(1);
     let _open_input = piece_sender.clone();
     on_thread::detach(move || feed(&pieces, input, &writer))?;
     on_thread::detach(move || listen(reader, &piece_sender, &signal_sender, terminal.as_ref()))?;
+    let killed = || Exit { signal: Signal::KILL.as_raw() as u32, ..Exit::default() };
     let exited = async {
         match init.exit().await {
+            // The result must not depend on whether a look at the disk has come before the program's end.
+            _ if reserve.is_some_and(Reserve::is_reached) => {
+                (Exit { is_out_of_space: true, ..killed() }, false)
+            }
             Some(exit) => (exit, true),
-            None => (Exit { signal: Signal::KILL.as_raw() as u32, ..Exit::default() }, false),
+            None => (killed(), false),
         }
     };
     let abandoned = async {
@@ -63,7 +72,14 @@ pub(super) fn supervise(
         timer.await;
         (Exit { is_timed_out: true, ..Exit::default() }, false)
     };
-    let (exit, is_complete) = block_on(or(exited, or(abandoned, timed_out)));
+    let out_of_space = async {
+        match reserve {
+            Some(reserve) => reserve.reached().await,
+            None => future::pending().await,
+        }
+        (Exit { is_out_of_space: true, ..killed() }, false)
+    };
+    let (exit, is_complete) = block_on(or(exited, or(abandoned, or(timed_out, out_of_space))));
     Ok(Ending { exit, is_complete, _open_input })
 }
 
