@@ -14,6 +14,7 @@ pub(crate) mod direct;
 pub(crate) mod directory;
 pub(crate) mod leaves;
 pub(crate) mod limits;
+pub(crate) mod local_ports;
 #[cfg_attr(not(any(feature = "access", feature = "mainline")), path = "engine/meeting/inert.rs")]
 pub(crate) mod meeting;
 pub(crate) mod node;

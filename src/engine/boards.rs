@@ -30,11 +30,11 @@ use crate::{
 /// them should not each cost two announcements.
 const BUSY_LINGER: Duration = Duration::from_millis(500);
 
-const JOBS_WARNING: &str = "a job can be any program, and can use this machine's system, devices and network, but not the node's key; \
-    it sees no other files unless --share-with-jobs names them";
+const JOBS_WARNING: &str = "a job can be any program, and can use this machine's system, devices and network, but not the node's key \
+    or ports; it sees no other files unless --share-with-jobs names them";
 
-const SHARED_USER_WARNING: &str = "without confinement, jobs can read this node's key, and act as the node even after their \
-    permission has ended; 'warren runner --help' shows how to run them as another user";
+const SHARED_USER_WARNING: &str = "without confinement, jobs can read this node's key, use its ports, and act as the node \
+    even after their permission has ended; 'warren runner --help' shows how to run them as another user";
 
 const NO_RUNNER_WARNING: &str = "this node starts no runner for jobs, and none is attached; start 'warren runner', \
     or with Debian's package: sudo systemctl enable --now warren-runner";

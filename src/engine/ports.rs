@@ -32,6 +32,7 @@ use crate::{
     engine::{
         api::{Answer, OpenChannel, Refusal},
         limits,
+        local_ports::GuardedSocket,
         settings::{Port, Service},
     },
     net::{
@@ -71,7 +72,7 @@ pub(crate) struct Listener {
     peer: PeerId,
     /// The destination at that peer.
     service: Service,
-    socket: PolledSocket,
+    socket: GuardedSocket,
     /// The state for receiving datagrams. `None` for a TCP port.
     udp: Option<UdpPort>,
     /// The clients that have a channel. For UDP, they are ordered by their latest datagram, the oldest first.
@@ -179,7 +180,7 @@ impl Listener {
         let mut listeners = Vec::new();
         for socket in sockets {
             let udp = service.is_udp().then(|| UdpPort::new(&socket));
-            let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
+            let socket = GuardedSocket::new(socket).map_err(|e| Refusal::Tunnel(e.to_string()))?;
             let service = service.clone();
             let clients = Vec::new();
             listeners.push(Listener {
@@ -294,17 +295,12 @@ impl Listener {
                 || (client_count > 0 && would_use_reserved_file())
         };
         let Some(udp) = &mut self.udp else {
-            // This is a TCP port.
-            let mut accepted = None;
-            ready!(self.socket.poll_read(cx, |socket| {
-                // Further clients wait in the kernel's queue.
-                accepted = if is_full(limits::TUNNEL_PLACES) { None } else { Some(socket.accept()?.0) };
-                Ok(0)
-            }))?;
+            // This is a TCP port. Further clients wait in the kernel's queue.
+            let accepted = ready!(self.socket.poll_accept_unless(cx, &|| is_full(limits::TUNNEL_PLACES)))?;
             self.pause = accepted.is_none().then(|| Delay::new(TCP_ACCEPT_PAUSE));
-            return Poll::Ready(Ok(accepted));
+            return Poll::Ready(Ok(accepted.map(|(socket, _)| socket)));
         };
-        let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;
+        let length = ready!(self.socket.poll_receive(cx, |socket| udp.receive(socket)))?;
         let is_from_sender =
             |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
         if let Some(at) = self.clients.iter().rposition(is_from_sender) {

@@ -7,7 +7,6 @@
 //! - `autoconfig`: the file that tells a browser which requests belong to the proxy.
 //! - `relay`: passes on one HTTP request and its response.
 //! - `stream`: reads and writes a client's socket.
-//! - `tcp_user`: finds the user of a local client.
 
 pub(crate) mod autoconfig;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -16,13 +15,11 @@ mod http;
 mod relay;
 mod socks;
 mod stream;
-mod tcp_user;
 #[cfg(test)]
 mod tests;
 
 use std::{
     future::poll_fn,
-    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     task::{Poll, ready},
@@ -36,13 +33,14 @@ use smol::{
     future::or,
     lock::{Semaphore, SemaphoreGuard},
 };
-use socket2::{SockAddr, Socket};
+use socket2::Socket;
 
 use self::socks::Code;
 use crate::{
     base::{delay::Delay, timeout::timeout},
     engine::{
         api::{Answer, Command, Failure, ForwardCommand, Handle, OpenChannel, Reason, Refusal},
+        local_ports::{canonical, user_of_client},
         ports::{self, Listener},
         settings::{Audience, Port, Service, lan_service::LanService},
     },
@@ -160,8 +158,7 @@ pub(crate) async fn serve(
 /// Whether the client of an accepted connection may use the proxy.
 fn includes(audience: Audience, socket: &Socket) -> bool {
     let is_owner = || {
-        tcp_user::of_client(socket)
-            .is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
+        user_of_client(socket).is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
     };
     match audience {
         Audience::Owner => is_owner(),
@@ -169,12 +166,6 @@ fn includes(audience: Audience, socket: &Socket) -> bool {
         Audience::Network(network) => canonical(socket.peer_addr())
             .is_some_and(|client| network.contains(client.ip()) || (client.ip().is_loopback() && is_owner())),
     }
-}
-
-/// Returns the address of a socket, as IPv4 if an IPv6 socket has an IPv4 connection.
-fn canonical(addr: io::Result<SockAddr>) -> Option<SocketAddr> {
-    let addr = addr.ok()?.as_socket()?;
-    Some(SocketAddr::new(addr.ip().to_canonical(), addr.port()))
 }
 
 /// Returns the service for a host's name. Clients also send IP addresses as names.

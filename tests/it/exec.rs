@@ -10,6 +10,7 @@ mod files;
 mod holders;
 mod holds;
 mod permissions;
+mod ports;
 mod projects;
 mod streams;
 mod uploads;

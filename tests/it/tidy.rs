@@ -148,6 +148,50 @@ fn nothing_prints_or_starts_threads_without_a_result() {
     }
 }
 
+/// A port that bypassed `GuardedSocket` would serve jobs. So would a Unix socket with an abstract name, which no view
+/// of the files can hide.
+#[test]
+fn only_the_guard_takes_clients_from_a_port() {
+    let words = "TcpListener UdpSocket UnixListener UnixDatagram Socket::new Socket::new_raw socket_with net::socket \
+        libc::socket connect_udp accept() accept4 accept_raw acceptfrom recv_from recvfrom from_abstract_name \
+        new_abstract_name";
+    let allowed = [
+        // The guard, and the code that binds and reads the sockets of forwards for it.
+        ("engine/local_ports.rs", "TcpListener accept()"),
+        ("engine/ports.rs", "Socket::new"),
+        ("engine/ports/udp.rs", "recvfrom"),
+        // The control socket is a file, which a job does not see.
+        ("app/frontend/control.rs", "UnixListener Socket::new accept()"),
+        // These sockets serve nobody.
+        ("app/frontend/ctl/client.rs", "Socket::new"),
+        ("app/frontend/ctl/up/relay.rs", "UdpSocket"),
+        ("app/program/supervisor.rs", "Socket::new"),
+        ("engine/local_ports/clients.rs", "Socket::new"),
+        ("engine/local_ports/socket_table.rs", "socket_with"),
+        ("engine/meeting/probe.rs", "Socket::new"),
+        ("engine/tunnels/endpoint/connecting.rs", "Socket::new"),
+        ("engine/tunnels/lan.rs", "UdpSocket"),
+    ];
+    let mut found = BTreeSet::new();
+    // `crates/net` has the ports for peers, which trust no machine.
+    for (path, code) in sources(&["src", "crates/base", "crates/gossip"]) {
+        let code = code.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
+        let is_word_at = |at: usize| code.as_bytes().get(at).copied().is_some_and(is_in_word);
+        for word in words.split(' ') {
+            let is_whole = |(at, _)| !is_word_at(usize::wrapping_sub(at, 1)) && !is_word_at(at + word.len());
+            if !is_for_tests(&path) && code.match_indices(word).any(is_whole) {
+                found.insert((path.clone(), word));
+            }
+        }
+    }
+    for (file, words) in allowed {
+        for word in words.split(' ') {
+            assert!(found.remove(&(format!("src/{file}"), word)), "src/{file} no longer needs {word}");
+        }
+    }
+    assert!(found.is_empty(), "{found:?}: open a port with `GuardedSocket`, in src/engine/local_ports.rs");
+}
+
 /// A word in italics is being defined there.
 #[test]
 fn each_word_is_defined_once() {

@@ -12,7 +12,7 @@ mod tests;
 use std::{
     cmp::Reverse,
     io,
-    net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -29,6 +29,7 @@ pub(crate) use self::message::{Request, Response};
 use super::limits;
 use crate::{
     base::{delay::Delay, descriptors::Caller, logs, task, timeout::timeout_or},
+    engine::local_ports::GuardedSocket,
     net::transport::tcp,
 };
 
@@ -45,7 +46,7 @@ const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A listening server.
 pub(crate) struct HttpServer {
-    listener: Async<TcpListener>,
+    listener: GuardedSocket,
 }
 
 /// The result of a request.
@@ -66,12 +67,12 @@ type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
 impl HttpServer {
     /// Listens at this address.
     pub(crate) fn bind(addr: SocketAddr) -> io::Result<Self> {
-        Ok(Self { listener: Async::new(TcpListener::bind(addr)?)? })
+        Ok(Self { listener: GuardedSocket::listen(addr)? })
     }
 
     /// Returns the listen address, with the port that the system assigned.
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.get_ref().local_addr()
+        self.listener.get_ref().local_addr()?.as_socket().ok_or(io::ErrorKind::InvalidData.into())
     }
 
     /// Serves requests until the future is dropped. `handler` computes the response to a request, within a
@@ -84,13 +85,13 @@ impl HttpServer {
         self.accept(executor, Arc::new(move |request| Box::pin(handler(request)))).await;
     }
 
-    async fn accept(self, executor: Arc<Executor<'static>>, handler: Handler) {
+    async fn accept(mut self, executor: Arc<Executor<'static>>, handler: Handler) {
         let mut connections = Connections::default();
         loop {
-            let accepted = self.listener.read_with(TcpListener::accept).await;
+            let accepted = future::poll_fn(|cx| self.listener.poll_accept(cx)).await;
             // `admit` fails if the connection has taken a file descriptor that must stay free for other uses.
             let accepted = accepted.and_then(|new| Caller::Http.admit(&new.0).map(|()| new));
-            match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
+            match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket.into())?, from))) {
                 Ok((stream, from)) => {
                     let handler = handler.clone();
                     let is_responding = Arc::new(AtomicBool::new(false));

@@ -22,6 +22,7 @@
 //! - `search`: finds a free board for a caller, or a free worker for `warren ask --any`.
 //! - `dispatch`: queues the calls at a device, for its runner or for `warren serve`.
 //! - `runners`: starts or attaches a board's runner.
+//! - `port_guard`: tells the node's ports which jobs they have to expect.
 //! - `runner`: caches the files, starts and kills the processes, and returns the results.
 //! - `wire`: the protocol between the two.
 //! - `places`: where a job sees the caller's files.
@@ -32,6 +33,7 @@ pub(super) mod dispatch;
 mod executable;
 mod hold;
 mod places;
+mod port_guard;
 mod runner;
 pub(crate) mod runners;
 pub(super) mod search;

@@ -44,7 +44,7 @@ mod users;
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -65,9 +65,10 @@ use crate::{
     },
     engine::{
         api::Handle,
+        local_ports::GuardedSocket,
         settings::{MqttConfig, MqttFiles},
     },
-    net::transport::{ServerConfig, readiness::PolledSocket},
+    net::transport::ServerConfig,
 };
 
 /// An MQTT server that is bound to its address, but does not accept clients yet.
@@ -76,7 +77,7 @@ pub(crate) struct MqttServer {
     wants_late: bool,
     /// `--mqtt-site`: see [`Self::with_site_if`].
     is_site: bool,
-    listener: PolledSocket,
+    listener: GuardedSocket,
     /// The password file, the ACL and the certificate.
     files: MqttFiles,
     /// Origins whose web pages may connect even if the server has no passwords.
@@ -93,7 +94,7 @@ struct Uptime(u64);
 struct Server {
     addr: SocketAddr,
     /// `None` while the port is closed because the certificate cannot be used.
-    listener: Option<PolledSocket>,
+    listener: Option<GuardedSocket>,
     /// Waits for a usable certificate, and then opens the port again.
     reopening: Option<certificate::Reopening>,
     /// The password file, the ACL and the certificate.
@@ -131,7 +132,7 @@ impl MqttServer {
     /// # Errors
     /// Returns the operating system's error if the socket cannot be set up.
     pub(crate) fn bind(addr: SocketAddr) -> io::Result<Self> {
-        let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
+        let listener = GuardedSocket::listen(addr)?;
         memory::sockets::bound(listener.get_ref());
         Ok(MqttServer {
             listener,
@@ -339,16 +340,15 @@ impl Server {
             return;
         }
         let Some(listener) = &mut self.listener else { return };
-        let accepted = listener.poll_read(cx, |listener| {
-            let (socket, address) = listener.accept()?;
+        let Poll::Ready(accepted) = listener.poll_accept(cx) else { return };
+        let accepted = accepted.and_then(|(socket, address)| {
             // This fails if the socket has taken a file descriptor that must stay free for other uses.
             Caller::Mqtt.admit(&socket)?;
-            let connection = Connection::new(address.as_socket().map(|address| address.ip()), now);
+            let connection = Connection::new(Some(address.ip()), now);
             let link = Link::new(socket)?.secured(self.tls.as_ref())?;
             self.clients.push(Client { link, connection });
-            Ok(0)
+            Ok(())
         });
-        let Poll::Ready(accepted) = accepted else { return };
         self.broker.turn_work += 1;
         if let Err(e) = accepted {
             self.broker.report(format_args!("clients are refused for now: {e}"));

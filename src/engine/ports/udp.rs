@@ -46,17 +46,17 @@ impl UdpPort {
         }
     }
 
-    /// Receives into `buffer`, updates `origin`, and returns the number of bytes.
-    pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
+    /// Receives into `buffer`, updates `origin`, and returns the number of bytes and the sender.
+    pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<(usize, SocketAddr)> {
         if let Some(wildcard) = &self.wildcard {
             let (length, datagram_bytes, sender, destination) = wildcard.receive(socket, &mut self.buffer)?;
             self.origin = Origin { sender, destination };
             self.datagram_bytes = datagram_bytes;
-            return Ok(length);
+            return Ok((length, sender));
         }
         let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
         self.origin.sender = from.and_then(|from| from.try_into().ok()).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(length)
+        Ok((length, self.origin.sender))
     }
 
     /// Sends the first `length` bytes of `buffer` to `flow`, one datagram at a time. `flow` is the local

@@ -29,6 +29,7 @@ use crate::{
     app::frontend::passing,
     engine::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, internal::StreamService},
+        local_ports::RunningJob,
         settings::Service,
         tunnels::limits::TUNNEL_CHANNELS,
     },
@@ -86,13 +87,20 @@ impl Dispatcher {
     }
 
     /// Passes calls to the runner, until the runner or the node is gone. `first` is a result of [`Self::next_call`].
+    /// `job_users` are the possible users of the runner's jobs, or `None` if the jobs are not confined.
     /// Returns whether the runner was busy with a job when it ended.
-    pub(super) async fn pass_calls(&mut self, first: Option<Call>, runner: &PolledSocket) -> bool {
+    pub(super) async fn pass_calls(
+        &mut self,
+        first: Option<Call>,
+        runner: &PolledSocket,
+        job_users: Option<&[u32]>,
+    ) -> bool {
         let Some(board) = Board::new(self.handle.clone()).await else { return false };
         let applications = Box::pin(self.calls.clone());
         let pool = PooledCalls::new();
         let mut session = Session { applications, first, pool, board, idle_workers: 0, has_started: false };
         let mut has_job = false;
+        let mut confined_job: Option<RunningJob> = None;
         loop {
             let event = poll_fn(|cx| session.poll(runner, cx)).await;
             let has_job_ended =
@@ -102,6 +110,10 @@ impl Dispatcher {
             }
             match event {
                 Event::Requested => {
+                    // A runner asks only when its last job has no process left.
+                    if let Some(job) = confined_job.take() {
+                        job.end();
+                    }
                     session.has_started = true;
                     session.idle_workers = session.idle_workers.saturating_add(1);
                 }
@@ -113,6 +125,7 @@ impl Dispatcher {
                 // If passing fails, the caller sees its channel close.
                 Event::Ready(Call { peer, socket, .. }) => {
                     let id = peer.to_base58();
+                    confined_job = job_users.map(RunningJob::begin);
                     if passing::pass(runner.get_ref().as_fd(), id.as_bytes(), std::slice::from_ref(&socket))
                         .is_ok()
                     {

@@ -130,10 +130,12 @@ pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
     let shared = options.share_with_jobs.iter().map(|path| path::absolute(os_text::decode(path)));
     let shared: Vec<PathBuf> =
         shared.collect::<Result<_, _>>().map_err(|e| CtlError::Usage(format!("--share-with-jobs: {e}")))?;
+    let confined_user = runner.account.as_ref().map_or_else(default_confined_user, |account| account.user);
     let mut settings = RunnerSettings::default();
     let attach = |settings: &mut RunnerSettings| -> Result<ControlClient, CtlError> {
         let mut client = connect(options.control.clone())?;
         let upgrade = Object::new().text("upgrade", "runner").number("user", user);
+        let upgrade = upgrade.number("confinedUser", confined_user);
         *settings = RunnerSettings::parse(&client.upgrade_to(upgrade)?.line);
         settings.shared.extend_from_slice(&shared);
         Ok(client)
@@ -146,6 +148,11 @@ pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
         next_client = reconnect(&mut || attach(&mut settings), &|| false);
     }
     Ok(())
+}
+
+/// Returns the user of this process's confined jobs, without `--user`.
+pub(super) fn default_confined_user() -> u32 {
+    Account::in_place_of_root().map_or(rustix::process::geteuid().as_raw(), |account| account.user)
 }
 
 impl Runner {

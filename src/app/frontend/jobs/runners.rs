@@ -17,7 +17,7 @@ use std::{
 use rustix::process::{self, WaitOptions};
 use tinyjson::JsonValue;
 
-use super::dispatch::Dispatcher;
+use super::{dispatch::Dispatcher, port_guard};
 use crate::{
     app::{
         config::{file::named_files, reload::ReadOptions},
@@ -119,6 +119,7 @@ impl RunnerSettings {
 pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output = ()> + use<> {
     let settings = SETTINGS.get_or_init(|| RunnerSettings::new(config));
     let dir = config.kept.as_ref().map(|kept| kept.named("jobs"));
+    port_guard::on_node_start(config, dir.as_deref());
     let spawn = if config.no_runner { None } else { SPAWN.get() };
     async move {
         let Some(spawn) = spawn else { return };
@@ -135,9 +136,10 @@ pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output =
                 let Some(call) = dispatcher.next_call().await else { return };
                 first = Some(call);
             }
+            let job_users = (!settings.is_unconfined).then(port_guard::users_of_own_runner);
             // A runner that dies in a job is replaced at once, because its successor removes what is left of that job.
             while let Ok(runner) = start()
-                && dispatcher.pass_calls(first.take(), &runner).await
+                && dispatcher.pass_calls(first.take(), &runner, job_users.as_deref()).await
             {}
         }
     }
@@ -162,7 +164,9 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
     let shares_key = settings.is_unconfined && (user == 0 || user == process::geteuid().as_raw());
     handle.report_board_event(BoardEvent::RunnerAttached { shares_key }).await;
     answer(Ok(Answer::Done));
-    dispatcher.pass_calls(None, &runner).await;
+    port_guard::on_runner_attached().await;
+    let job_users = (!settings.is_unconfined).then(|| port_guard::users_of_attached_runner(&upgrade));
+    dispatcher.pass_calls(None, &runner, job_users.as_deref()).await;
     handle.report_board_event(BoardEvent::RunnerDetached).await;
 }
 

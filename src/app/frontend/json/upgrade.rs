@@ -108,14 +108,14 @@ impl UpgradeLine {
             "serve" | "answer" => &["service", "from", "namings"],
             "resolve" => &["peer"],
             "any" => &["service", "room", "peer", "tags", "except", "list", "hold", "inside", "waitMs"],
-            "runner" => &["user"],
+            "runner" => &["user", "confinedUser"],
             "chat" => &["dir", "room", "join", "colour", "private"],
             _ => &[],
         };
         for &name in names {
             match name {
                 "from" | "namings" | "tags" | "except" | "join" => _ = self.fields.texts(name)?,
-                "user" | "waitMs" => _ = self.fields.number(name)?,
+                "user" | "confinedUser" | "waitMs" => _ = self.fields.number(name)?,
                 _ if SWITCHES.contains(&name) => _ = self.fields.flag(name)?,
                 _ => _ = self.fields.optional(name)?,
             }

@@ -16,15 +16,15 @@ use crate::{
         faults::{FaultList, Kind, faults},
         logs, on_thread,
     },
-    engine::{limits::NAMED_RETRY_MOST, settings::mqtt::CertificateFiles},
-    net::transport::{ServerConfig, readiness::PolledSocket},
+    engine::{limits::NAMED_RETRY_MOST, local_ports::GuardedSocket, settings::mqtt::CertificateFiles},
+    net::transport::ServerConfig,
 };
 
 /// The subject under which the fault is reported.
 const SUBJECT: &str = "--mqtt-cert";
 
 /// The TLS configuration and the listening socket.
-type Opened = (Arc<ServerConfig>, PolledSocket);
+type Opened = (Arc<ServerConfig>, GuardedSocket);
 
 /// A future that completes when the certificate and key can be used, and the port is open again.
 pub(super) type Reopening = future::Boxed<Opened>;

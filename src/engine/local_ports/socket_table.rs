@@ -1,34 +1,56 @@
-//! Finds the user that owns the other end of a TCP connection on loopback, for the proxy.
+//! Finds the socket of a client on this machine, and the user that owns it.
 //!
-//! TCP has no `SO_PEERCRED`, so the kernel's table of sockets is searched for the client's socket. A socket
-//! that its process has closed has the inode 0 there, and may show root as its user. Such a socket has no user.
+//! TCP and UDP have no `SO_PEERCRED`, so the kernel's table of sockets is searched for the client's socket. A TCP
+//! socket that its process has closed has the inode 0 there, and may show root as its user. Such a socket has no user.
 
 use std::{
     fs::File,
-    io::{BufRead, BufReader},
+    io::{self, BufRead, BufReader},
     net::{IpAddr, SocketAddr},
 };
 
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
 };
-use socket2::Socket;
+use socket2::{SockAddr, Socket};
 
-use super::canonical;
+/// A socket in the kernel's table.
+#[derive(Clone, Copy)]
+pub(super) struct Entry {
+    pub(super) user: u32,
+    pub(super) inode: u32,
+}
+
+/// A line of a table in `/proc/net`.
+pub(super) struct Row {
+    pub(super) local: SocketAddr,
+    /// The port is 0 if the socket is not connected.
+    pub(super) remote: SocketAddr,
+    pub(super) entry: Entry,
+}
 
 /// Returns the user ID of the client of an accepted connection, or `None` if the client is gone or hidden.
-pub(super) fn of_client(accepted: &Socket) -> Option<u32> {
+pub(crate) fn user_of_client(accepted: &Socket) -> Option<u32> {
+    tcp_client(accepted).map(|entry| entry.user)
+}
+
+/// Returns the address of a socket, as IPv4 if an IPv6 socket has an IPv4 connection.
+pub(crate) fn canonical(addr: io::Result<SockAddr>) -> Option<SocketAddr> {
+    let addr = addr.ok()?.as_socket()?;
+    Some(SocketAddr::new(addr.ip().to_canonical(), addr.port()))
+}
+
+/// Returns the socket at the other end of an accepted connection, or `None` if the client is gone or hidden.
+pub(super) fn tcp_client(accepted: &Socket) -> Option<Entry> {
     let client = canonical(accepted.peer_addr())?;
     let server = canonical(accepted.local_addr())?;
     // Reading `/proc` takes milliseconds, but the kernels of routers often lack sock_diag.
-    let entry = ask_sock_diag(client, server).or_else(|| search_proc(client, server))?;
-    (entry.inode != 0).then_some(entry.user)
+    ask_sock_diag(client, server).or_else(|| search_proc(client, server)).filter(|entry| entry.inode != 0)
 }
 
-/// A socket in the kernel's table.
-struct Entry {
-    user: u32,
-    inode: u32,
+/// Returns the UDP sockets of both IP families that are bound to a port.
+pub(super) fn udp_sockets_at(port: u16) -> Vec<Row> {
+    rows(["/proc/net/udp", "/proc/net/udp6"]).filter(|row| row.local.port() == port).collect()
 }
 
 /// Looks up the socket that is connected from `client` to `server`. See sock_diag(7) and linux/inet_diag.h.
@@ -77,16 +99,21 @@ fn ask_sock_diag(client: SocketAddr, server: SocketAddr) -> Option<Entry> {
 
 /// Like [`ask_sock_diag`], by the tables in `/proc/net`. An IPv6 socket can have an IPv4 connection.
 fn search_proc(client: SocketAddr, server: SocketAddr) -> Option<Entry> {
-    let read = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, remote, _, _, _, _, user, _, inode, ..]
-            if parse_address(local) == Some(client) && parse_address(remote) == Some(server) =>
-        {
-            Some(Entry { user: user.parse().ok()?, inode: inode.parse().ok()? })
-        }
+    let mut rows = rows(["/proc/net/tcp", "/proc/net/tcp6"]);
+    rows.find(|row| row.local == client && row.remote == server).map(|row| row.entry)
+}
+
+fn rows(paths: [&str; 2]) -> impl Iterator<Item = Row> {
+    let parse = |line: String| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, local, remote, _, _, _, _, user, _, inode, ..] => Some(Row {
+            local: parse_address(local)?,
+            remote: parse_address(remote)?,
+            entry: Entry { user: user.parse().ok()?, inode: inode.parse().ok()? },
+        }),
         _ => None,
     };
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|path| File::open(path).ok());
-    tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok)).find_map(|line| read(&line))
+    let tables = paths.into_iter().filter_map(|path| File::open(path).ok());
+    tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok)).filter_map(parse)
 }
 
 /// Parses an address such as `0100007F:0438`. Each 32 bits of the IP address are in the machine's byte order.
@@ -118,10 +145,10 @@ mod tests {
             let stream = TcpStream::connect((ip, server.port())).expect("connects");
             let (accepted, client) = listener.accept().expect("a client");
             let accepted = Socket::from(accepted);
-            assert_eq!(of_client(&accepted), own, "{ip}");
+            assert_eq!(user_of_client(&accepted), own, "{ip}");
             assert_eq!(search_proc(client, server).map(|entry| entry.user), own, "{ip}");
             drop(stream);
-            assert_eq!(of_client(&accepted), None, "{ip}");
+            assert_eq!(user_of_client(&accepted), None, "{ip}");
         }
     }
 }
