@@ -129,7 +129,8 @@ impl Board {
     /// Starts a probe that is no job, through a `wrapper` command.
     pub(super) fn program(&self, user: u32, wrapper: &[&str]) -> Probe {
         let mut command = Command::new("env");
-        command.args(wrapper).arg(self.home.dir.path("probe.py")).uid(user).gid(user).current_dir("/");
+        command.args(wrapper).args(["/usr/bin/python3", &self.home.dir.path("probe.py")]);
+        command.uid(user).gid(user).current_dir("/");
         Probe::start(command, &self.home.dir)
     }
 
@@ -143,12 +144,11 @@ impl Board {
 impl Home {
     fn new(user: u32, options: Vec<String>) -> Self {
         let dir = Dir::with_prefix("/var/lib/warren-test-");
-        // The directory of the build may be closed to other users.
-        let program = env!("CARGO_BIN_EXE_warren");
-        if fs::hard_link(program, dir.path("warren")).is_err() {
-            fs::copy(program, dir.path("warren")).expect("copied");
-        }
-        dir.file("probe.py", include_str!("probe.py"), 0o755);
+        // The directory of the build may be closed to other users. A program that this process had written could
+        // still be open in the child of another test, and could then not be executed.
+        let copy = Command::new("install").arg(env!("CARGO_BIN_EXE_warren")).arg(dir.path("warren")).status();
+        assert!(copy.expect("install runs").success());
+        dir.file("probe.py", include_str!("probe.py"), 0o644);
         fs::create_dir(dir.path("pi")).expect("a directory");
         chown(dir.path("pi"), Some(user), Some(user)).expect("root");
         Home { dir, user, options }
