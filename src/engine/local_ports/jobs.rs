@@ -1,7 +1,7 @@
 //! Tracks at which ports a job may be waiting.
 //!
 //! A job's connection or datagram can wait in the kernel's queue until after the job has ended. So a queue is
-//! *suspect* from the start of a job until it has been seen empty while no job runs. The state belongs to the
+//! suspect from the start of a job until it has been seen empty while no job runs. The state belongs to the
 //! process, so that a new kind of port needs no connection to the jobs.
 
 use std::{

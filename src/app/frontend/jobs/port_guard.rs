@@ -9,17 +9,14 @@ use std::{
 
 use tinyjson::JsonValue;
 
-use super::runner::{INIT_ARGUMENT, default_confined_user};
 use crate::{
     app::frontend::json::Reading,
     base::{files, on_thread},
     engine::{local_ports, settings::Config},
 };
 
-const _: () = assert!(matches!(INIT_ARGUMENT.as_bytes(), local_ports::JOB_INIT_ARGUMENT));
-
-/// The user `nobody`. The kernel shows this ID for each user that a user namespace does not map.
-const OVERFLOW_USER: u32 = 65534;
+/// The user and the group `nobody`. The kernel also shows this ID for each user that a user namespace does not map.
+pub(super) const NOBODY: u32 = 65534;
 
 /// The node's directory for jobs. It exists if the node has ever had a runner.
 static JOBS_DIR: OnceLock<PathBuf> = OnceLock::new();
@@ -43,6 +40,14 @@ pub(super) async fn on_runner_attached() {
     }
 }
 
+/// Returns the user of the confined jobs of a runner without `--user`, which is `nobody` in place of root.
+pub(super) fn default_confined_user() -> u32 {
+    // The root of a user namespace with a single user is an ordinary user outside, and can become no other.
+    let is_only_user = files::system_text("/proc/self/uid_map").split_whitespace().skip(2).eq(["1"]);
+    let user = rustix::process::geteuid();
+    if user.is_root() && !is_only_user { NOBODY } else { user.as_raw() }
+}
+
 /// Returns the user IDs that the sockets of the confined jobs of the node's own runner can have.
 pub(super) fn users_of_own_runner() -> Vec<u32> {
     vec![default_confined_user()]
@@ -57,5 +62,5 @@ pub(super) fn users_of_attached_runner(upgrade: &JsonValue) -> Vec<u32> {
         map => map.split_whitespace().eq(["0", "0", "4294967295"]),
     };
     // A runner that is root may use `nobody` in its own place.
-    if user == 0 || !sees_all_users { vec![user, OVERFLOW_USER] } else { vec![user] }
+    if user == 0 || !sees_all_users { vec![user, NOBODY] } else { vec![user] }
 }

@@ -60,6 +60,7 @@ use self::{
     workspace::Workspace,
 };
 use super::{
+    port_guard::default_confined_user,
     runners::{OWN_RUNNER_VARIABLE, RunnerSettings},
     wire::{self, Exit, FrameReader, FrameWriter, Job, Kind},
 };
@@ -80,7 +81,11 @@ use crate::{
         signals::Signals,
         standard_streams::print_error,
     },
+    engine::local_ports::JOB_INIT_ARGUMENT,
 };
+
+// The node's ports recognise a job by the command line of its init.
+const _: () = assert!(matches!(INIT_ARGUMENT.as_bytes(), JOB_INIT_ARGUMENT));
 
 /// Default size of the cache. It holds the debug builds of the tests of a large workspace.
 const CACHE_BYTES: u64 = 1 << 30;
@@ -148,11 +153,6 @@ pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
         next_client = reconnect(&mut || attach(&mut settings), &|| false);
     }
     Ok(())
-}
-
-/// Returns the user of this process's confined jobs, without `--user`.
-pub(super) fn default_confined_user() -> u32 {
-    Account::in_place_of_root().map_or(rustix::process::geteuid().as_raw(), |account| account.user)
 }
 
 impl Runner {

@@ -1,9 +1,12 @@
 //! Looks up the user that jobs run as.
 
-use crate::{app::frontend::users::User, base::files};
-
-/// The user and the group `nobody`, which Linux reserves.
-const NOBODY: u32 = 65534;
+use crate::{
+    app::frontend::{
+        jobs::port_guard::{NOBODY, default_confined_user},
+        users::User,
+    },
+    base::files,
+};
 
 /// The groups through which distributions give access to hardware.
 const HARDWARE_GROUPS: [&str; 10] =
@@ -41,9 +44,7 @@ impl Account {
     /// Returns the user for the confined jobs of a runner that is root. A job of root could leave its confinement
     /// through the disk's device, /etc or the service manager, even without capabilities.
     pub(super) fn in_place_of_root() -> Option<Self> {
-        // The root of a user namespace with a single user is an ordinary user outside, and can become no other.
-        let is_only_user = files::system_text("/proc/self/uid_map").split_whitespace().skip(2).eq(["1"]);
-        if !rustix::process::geteuid().is_root() || is_only_user {
+        if default_confined_user() == rustix::process::geteuid().as_raw() {
             return None;
         }
         let mut groups = Vec::new();
