@@ -305,6 +305,8 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     }
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
+    // Opening the state can take long, and a SIGHUP in that time must not be lost or end the process.
+    let hangups = config.source.is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
     if features::HAS_TUNNELS || features::RELAY_SERVER.is_built {
         ports::raise_file_limit();
     }
@@ -329,7 +331,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }
-    run_node(config, &host, &deadline, trim, prelude)
+    run_node(config, &host, &deadline, hangups, trim, prelude)
 }
 
 /// Runs a node with its frontends and servers until it stops.
@@ -337,15 +339,14 @@ fn run_node(
     mut config: Config,
     host: &Host,
     deadline: &Deadline,
+    hangups: Option<Signals>,
     trim: Option<fn()>,
     prelude: Option<Prelude>,
 ) -> Result<(), Fault> {
     let executor = &host.executor;
     // SIGHUP reloads the configuration if that is possible, and otherwise stops a node whose terminal was
     // closed. If neither applies, SIGHUP keeps its default action, or stays ignored (nohup).
-    let is_reloadable = config.source.is_reloadable;
-    let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
-    let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
+    let signals = Signals::stop(hangups.is_none() && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let control = open_control(&config.control, &config.faults)?.or_else(|| open_in_state_dir(&config));
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;
@@ -703,11 +704,16 @@ async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
 
 /// Reloads the configuration files at each SIGHUP.
 async fn keep_reloading(hangups: Signals, handle: Handle) {
+    hangups.next().await;
     loop {
-        hangups.next().await;
         // One reload covers all pending signals.
         while hangups.take() {}
-        // The node logs the result.
-        drop(handle.request(Command::Reload).await);
+        let reload = async {
+            // The node logs the result.
+            drop(handle.request(Command::Reload).await);
+            future::pending().await
+        };
+        // A reload that waits for a disk must not hold up the next one.
+        future::or(reload, hangups.next()).await;
     }
 }

@@ -490,7 +490,7 @@ fn a_reload_changes_the_limits_of_a_relay() {
 }
 
 #[test]
-fn sighup_reloads_and_an_invalid_file_changes_nothing() {
+fn sighup_reloads_and_an_invalid_file_changes_no_room() {
     let (mut node, path, file) = configured("run", "room den\n");
     fs::write(&file, "room attic\nroom two words\n").expect("writes");
     let ended = ctl(&path, &["reload"]);

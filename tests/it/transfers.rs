@@ -294,6 +294,24 @@ fn only_a_named_peer_offers_and_only_while_it_is_named() {
 
 #[test]
 #[cfg(feature = "pairing")]
+fn a_contacts_transfer_ends_with_the_rule_that_has_accepted_it() {
+    let dir = Arc::new(Dir::new());
+    let (key, rule) = named(&dir);
+    fs::create_dir(dir.path("bob")).expect("a folder");
+    let contact = format!("contact ada {} {}", key.public().to_peer_id(), "A".repeat(43));
+    dir.file("bob/contacts", format!("warren contacts 1\n{contact}\n"), 0o600);
+    let config = dir.file("config", format!("accept-files {rule}"), 0o600);
+    let mut bob = Node::lasting(&dir, "bob", &["--config", &config]);
+    assert_eq!(bob.done("contacts", &[]).list("peers").len(), 1);
+    let mut client = Client::offer(&bob, &key, 0, b"f", 1);
+    assert_eq!(client.reply(), Some((SEND, 0)));
+    dir.file("config", "dance", 0o600);
+    bob.ask("reload", &[]);
+    reaches(&mut bob, 1, "cancelled");
+}
+
+#[test]
+#[cfg(feature = "pairing")]
 fn a_member_that_allow_files_does_not_list_cannot_offer() {
     let dir = Arc::new(Dir::new());
     let mut bob = Node::lasting(&dir, "bob", &["--config", &dir.file("config", "", 0o600)]);

@@ -2,6 +2,7 @@
 
 mod commands;
 mod ports;
+mod reloads;
 mod rights;
 
 use std::{

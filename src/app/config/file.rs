@@ -113,12 +113,24 @@ pub(in crate::app) fn named_files(options: &NodeOptions) -> OptionFiles {
 
 /// Like [`named_files`], for the text of a configuration file.
 pub(in crate::app) fn files_named_in(text: &str) -> OptionFiles {
+    // An invalid line must not hide the files of the others.
+    named_files(&valid_options(text, Mode::Run, &|_| Ok(())).0)
+}
+
+/// Returns the options of the lines that can be parsed and pass `check`, and the other lines as `name value`.
+pub(super) fn valid_options(
+    text: &str,
+    mode: Mode,
+    check: &dyn Fn(NodeOptions) -> Result<(), String>,
+) -> (NodeOptions, Vec<String>) {
     let mut values = Values::new();
+    let mut invalid = Vec::new();
     for (_, line) in option_lines(text) {
-        // An invalid line must not hide the files of the others.
-        let _ = line.add(Mode::Run, &mut values, &|_| Ok(()));
+        if line.add(mode, &mut values, check).is_err() {
+            invalid.push(format!("{} {}", line.name, line.value.unwrap_or_default()));
+        }
     }
-    named_files(&NodeOptions::given(Mode::Run, &values))
+    (NodeOptions::given(mode, &values), invalid)
 }
 
 /// Returns the names of the options in a file, as the user has written them.

@@ -73,11 +73,17 @@ pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
 
 /// Resolves the names in `options` with `list`, and updates the settings in `config` that depend on them.
 /// Returns whether the options have any names.
-pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config: &mut Config) -> bool {
+pub(super) fn set_contacts(options: NodeOptions, list: &ContactList, config: &mut Config) -> bool {
     // Without names, leave `config` alone: a program may have set its fields by other means than options.
     if !has_names(&options) {
         return false;
     }
+    set_permissions(options, list, config);
+    true
+}
+
+/// Resolves the names in `options` with `list`, and updates the permissions in `config`.
+pub(super) fn set_permissions(mut options: NodeOptions, list: &ContactList, config: &mut Config) {
     replace_names(&mut options, list);
     // Everything but the names was validated before.
     config.tunnels = TunnelConfig::new(
@@ -94,10 +100,13 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
         Err(e) => logs::warn!("{e}"),
     }
     config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
-    if let Ok(lists) = access::lists(&options.allow, &options.deny) {
-        (config.allow, config.deny) = lists;
+    // A peer that is in both lists is denied.
+    if let Ok(peers) = access::peers("allow", &options.allow) {
+        config.allow = peers;
     }
-    true
+    if let Ok(peers) = access::peers("deny", &options.deny) {
+        config.deny = peers;
+    }
 }
 
 /// Reads the stored contacts. The list is empty if the file is unreadable or from a later version.
@@ -111,7 +120,7 @@ fn read_contacts(kept: Option<&Kept>) -> ContactList {
 /// The former name of a contact still refers to that contact. A value with an unknown name, or with the name
 /// of a removed contact, is left out, so that contact loses its permissions. Only in `--deny` is the name of
 /// a removed contact still resolved, so that it stays denied.
-fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Option<ConfigError> {
+pub(super) fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
     for (option, values) in [
         ("allow-forward", &mut options.allow_forward),

@@ -1,6 +1,8 @@
 //! Keeps the options of a running node, so that a reload can read the configuration file again and report
 //! which options have changed. The node uses them through the trait [`Options`].
 
+mod permissions;
+
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
 use super::{file, names};
@@ -10,11 +12,15 @@ use crate::{
     engine::{
         backup::places::OptionFiles,
         settings::{
-            Config, ConfigError, ConfigSource, Grantee, OptionChanges, Service, contacts::ContactList,
-            grantee::rule_parts, source::Options,
+            Config, ConfigError, ConfigSource, Grantee, MqttFiles, OptionChanges, Service,
+            contacts::ContactList, grantee::rule_parts, source::Options,
         },
     },
 };
+
+/// Whether this build has any option that gives a permission.
+const HAS_PERMISSIONS: bool =
+    features::HAS_TUNNELS || features::TRANSFERS.is_built || features::MODERATION.is_built;
 
 /// The options from which a [`Config`] was made.
 #[derive(Clone, Debug, Default)]
@@ -105,6 +111,29 @@ impl Options for ReadOptions {
             return Err(ConfigError::File { file: os_text::decode(file), why });
         }
         Ok(config)
+    }
+
+    fn read_text(&self) -> Option<String> {
+        if HAS_PERMISSIONS { permissions::read_text(&self.given) } else { None }
+    }
+
+    fn set_permissions(&self, text: &str, contacts: &ContactList, config: &mut Config) {
+        if !HAS_PERMISSIONS {
+            return;
+        }
+        let all = permissions::follow(self, text, contacts);
+        names::set_permissions(all.clone(), contacts, config);
+        let source = ReadOptions { all, ..self.clone() }.into_source(None);
+        config.source.options = source.options;
+        config.source.skipped = source.skipped;
+        config.source.has_exec_names = source.has_exec_names;
+        config.source.ipv4_grants = source.ipv4_grants;
+    }
+
+    fn follow_mqtt_access(&self, files: &MqttFiles) {
+        if features::MQTT.is_built {
+            permissions::follow_mqtt(self, files);
+        }
     }
 
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {

@@ -318,7 +318,9 @@ impl Server {
     /// clients whose credentials are no longer valid.
     fn apply_access_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
-        self.tls = access.tls;
+        if !access.keeps_tls {
+            self.tls = access.tls;
+        }
         if let Some(files) = access.certificate
             && (self.tls.is_none() || self.listener.is_none())
         {

@@ -93,7 +93,7 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     Undelivered(String),
     /// The configuration could not be reloaded.
-    #[error("not reloaded, and nothing has changed: {0}")]
+    #[error("not reloaded: {0}")]
     Reload(String),
     /// The node already has a different room of this name.
     #[error(

@@ -1,18 +1,24 @@
 //! Reloads the configuration while the node runs.
 //!
-//! [`Reloads`] owns the configuration in force, and reads the file again. The node then applies the options
-//! that can change at run time, and reports those that need a restart.
+//! [`Reloads`] owns the configuration in force, and reads the file again in two steps. The node first applies the
+//! permissions, which no error in another line or file can hold up. It then applies the other options that can change
+//! at run time, all of them or none, and reports those that need a restart.
 
 mod executable;
 
-use std::time::Instant;
+use std::{fmt::Display, time::Instant};
 
 use async_channel::Sender;
 use futures::channel::oneshot::Receiver;
 use smol::future;
 
 use self::executable::Executable;
-use super::{Node, contacts::apply_access_lists, context::Context, settings, without_self};
+use super::{
+    Node,
+    contacts::{self, Contacts, apply_access_lists},
+    context::Context,
+    settings, without_self,
+};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -25,8 +31,42 @@ use crate::{
     },
 };
 
-/// The configuration that was read again, or the error.
-pub(super) type Reread = Box<Result<Config, ConfigError>>;
+/// Maximum number of commands that wait for the result of a reload, which never comes while a disk hangs.
+const WAITING_RELOADS: usize = 16;
+
+/// What a step of a reload has read.
+pub(super) enum Reread {
+    /// The text of the configuration file, unless it cannot be read.
+    Permissions(Option<String>),
+    /// The whole configuration, or its first error.
+    All(Box<Result<Config, ConfigError>>),
+}
+
+/// A step of a reload.
+#[derive(Clone, Copy)]
+enum Step {
+    Permissions,
+    All,
+}
+
+/// The thread that reads the files for one step.
+#[derive(Default)]
+struct Reader {
+    /// Receives the result while the thread runs.
+    result: Option<Receiver<Reread>>,
+    /// Whether the step has become due again since the thread began, which may then have read older files.
+    is_outdated: bool,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Reread {
+        let Some(result) = &mut self.result else { return future::pending().await };
+        // An error means that the thread has panicked.
+        let read = result.await.unwrap_or_else(|_| Reread::All(Box::new(Err(ConfigError::NoFile))));
+        self.result = None;
+        read
+    }
+}
 
 /// The configuration in force, and the reload that is under way.
 pub(super) struct Reloads {
@@ -35,10 +75,15 @@ pub(super) struct Reloads {
     source_at_start: ConfigSource,
     /// The program's file at the start, which only a restart can change as well.
     executable: Executable,
-    /// Receives the result while a thread reads the file.
-    reading: Option<Receiver<Reread>>,
-    /// The channel for the answer to the command that requested the reload.
-    client: Option<Sender<Result<Answer, Refusal>>>,
+    /// The options after the previous reload, with which the next one compares.
+    source_after_reload: ConfigSource,
+    /// A reader for each step, so that a file that hangs in the second step holds up no later permissions.
+    permissions: Reader,
+    all: Reader,
+    /// Whether the first step of the latest reload could read the file.
+    has_read_permissions: bool,
+    /// The channels for the answers to the commands that have requested a reload.
+    clients: Vec<Sender<Result<Answer, Refusal>>>,
 }
 
 impl Reloads {
@@ -48,8 +93,11 @@ impl Reloads {
             config: config.clone(),
             source_at_start: config.source.clone(),
             executable: Executable::new(config),
-            reading: None,
-            client: None,
+            source_after_reload: config.source.clone(),
+            permissions: Reader::default(),
+            all: Reader::default(),
+            has_read_permissions: false,
+            clients: Vec::new(),
         }
     }
 
@@ -68,40 +116,68 @@ impl Reloads {
         self.executable.review(&self.config.faults);
     }
 
-    /// Starts to read the file on a thread, since it may be on a slow disk.
+    /// Begins a reload. If one is under way, the files are read once more, and both clients get that result.
     pub(super) fn begin(&mut self, client: Sender<Result<Answer, Refusal>>) {
-        if self.reading.is_some() {
-            return reply(&client, Err(Refusal::Reload("it is being read already".into())));
+        self.clients.retain(|client| !client.is_closed());
+        if self.clients.len() < WAITING_RELOADS {
+            self.clients.push(client);
+        } else {
+            reply(&client, Err(Refusal::Reload("earlier reloads still wait for a file".into())));
+        }
+        self.start(Step::Permissions);
+    }
+
+    /// Waits until a step has read its files.
+    pub(super) async fn read(&mut self) -> Reread {
+        future::or(self.permissions.next(), self.all.next()).await
+    }
+
+    /// Starts to read the files of a step on a thread, since they may be on a slow disk.
+    fn start(&mut self, step: Step) {
+        let reader = match step {
+            Step::Permissions => &mut self.permissions,
+            Step::All => &mut self.all,
+        };
+        reader.is_outdated = reader.result.is_some();
+        if reader.is_outdated {
+            return;
         }
         let source = self.config.source.clone();
+        let mqtt_files = self.config.mqtt_files.clone();
         let watch =
             source.file.as_ref().map(|file| Watch::new(file, faults!(self.config.faults, Kind::Unavailable)));
         let read = move || {
             // While `watch` exists, a read that hangs is reported as a fault.
             let _watch = watch;
-            Box::new(source.read_again())
+            let options = source.options.as_ref();
+            if matches!(step, Step::Permissions) {
+                return Reread::Permissions(options.and_then(|options| options.read_text()));
+            }
+            if let Some(options) = options {
+                options.follow_mqtt_access(&mqtt_files);
+            }
+            Reread::All(Box::new(source.read_again()))
         };
         match on_thread::begin(read) {
-            Ok(reading) => {
-                self.reading = Some(reading);
-                self.client = Some(client);
-            }
-            Err(e) => {
-                let refusal = Refusal::Reload(e.to_string());
-                // If a signal has requested the reload, nobody reads the answer.
-                self.report_failure(&refusal);
-                reply(&client, Err(refusal));
-            }
+            Ok(result) => reader.result = Some(result),
+            Err(e) => self.finish(Err(Refusal::Reload(e.to_string()))),
         }
     }
 
-    /// Waits until the file is read. [`Self::finish`] has to follow before the next call.
-    pub(super) async fn read(&mut self) -> Reread {
-        match &mut self.reading {
-            // An error means that the thread has panicked.
-            Some(reading) => reading.await.unwrap_or_else(|_| Box::new(Err(ConfigError::NoFile))),
-            None => future::pending().await,
+    /// Ends the first step, and starts the next one.
+    fn on_permissions_read(&mut self, is_readable: bool) {
+        self.has_read_permissions = is_readable;
+        self.start(if self.permissions.is_outdated { Step::Permissions } else { Step::All });
+    }
+
+    /// Ends the reading of the second step. Returns whether its result is that of the latest reload. An earlier one
+    /// could bring a deleted permission back.
+    fn on_all_read(&mut self) -> bool {
+        if self.all.is_outdated {
+            self.start(Step::All);
+            return false;
         }
+        self.permissions.result.is_none()
     }
 
     /// Copies the list of faults and the proxy, which outlast a reload, into a new configuration. Returns
@@ -109,7 +185,7 @@ impl Reloads {
     fn compare(&self, new: &mut Config) -> OptionChanges {
         new.faults = self.config.faults.clone();
         new.proxy = self.config.proxy.clone();
-        new.changes(&self.config.source, &self.source_at_start)
+        new.changes(&self.source_after_reload, &self.source_at_start)
     }
 
     /// Puts a new configuration in force, and adds the changed files of the MQTT server to `changes`.
@@ -128,9 +204,9 @@ impl Reloads {
         self.config = new;
     }
 
-    /// Ends the reload: logs its result, updates the faults, and answers the client.
+    /// Ends the reload: logs its result, updates the faults, and answers the clients.
     fn finish(&mut self, result: Result<OptionChanges, Refusal>) {
-        self.reading = None;
+        self.source_after_reload = self.config.source.clone();
         match &result {
             Ok(changes) => {
                 logs::info!("reloaded; {}", changes.sentence());
@@ -142,9 +218,21 @@ impl Reloads {
             }
             Err(refusal) => self.report_failure(refusal),
         }
-        if let Some(client) = self.client.take() {
-            reply(&client, result.map(Answer::Reloaded));
+        for client in self.clients.drain(..) {
+            reply(&client, result.clone().map(Answer::Reloaded));
         }
+    }
+
+    /// Returns the refusal for an error, which also says what has become of the permissions.
+    fn refusal(&self, why: &dyn Display) -> Refusal {
+        let permissions = if self.has_read_permissions {
+            "; only the permissions follow the file"
+        } else if features::HAS_TUNNELS && self.config.source.file.is_some() {
+            "; the permissions of the configuration stay as they were"
+        } else {
+            ""
+        };
+        Refusal::Reload(format!("{why}{permissions}"))
     }
 
     /// Reports a failed reload as a fault, which lasts until a reload succeeds. If there is no file that the
@@ -172,14 +260,52 @@ fn report_skipped(before: &[String], config: &Config) {
     }
 }
 
+/// Hands the permissions of the configuration to the subsystems, which close what they no longer permit.
+fn enforce_permissions(contacts: &mut Contacts, cx: &mut contacts::Context<'_>) {
+    if features::MODERATION.is_built {
+        apply_access_lists(cx);
+    }
+    contacts.apply(cx);
+}
+
 impl Node {
-    /// Applies a configuration that was read again: all of it, or nothing if it has an error.
+    /// Applies what a step of a reload has read.
     pub(super) fn on_reread(&mut self, read: Reread) {
-        let result = match *read {
-            Ok(config) => self.apply(config),
-            Err(e) => Err(Refusal::Reload(e.to_string())),
-        };
-        self.reloads.finish(result);
+        match read {
+            Reread::Permissions(text) => {
+                if let Some(text) = &text {
+                    self.apply_permissions(text);
+                }
+                self.reloads.on_permissions_read(text.is_some());
+            }
+            Reread::All(read) => {
+                if self.reloads.on_all_read() {
+                    let result = match *read {
+                        Ok(config) => self.apply(config),
+                        Err(e) => Err(self.reloads.refusal(&e)),
+                    };
+                    self.reloads.finish(result);
+                }
+            }
+        }
+    }
+
+    /// Puts the permissions in force that the text of the configuration file gives.
+    fn apply_permissions(&mut self, text: &str) {
+        self.with_contacts(|contacts, cx| {
+            let skipped = cx.config.source.skipped.clone();
+            let file_rules =
+                if features::TRANSFERS.is_built { cx.config.file_rules.clone() } else { Vec::new() };
+            cx.config.set_permissions(text, contacts.stored().list());
+            report_skipped(&skipped, cx.config);
+            enforce_permissions(contacts, cx);
+            // A contact or a member may still offer files, so its transfers would go on.
+            for rule in &file_rules {
+                if rule.is_automatic && !cx.config.file_rules.contains(rule) {
+                    cx.rooms.cancel_automatic_transfers(&rule.from);
+                }
+            }
+        });
     }
 
     /// Checks a new configuration, and applies the options that can change at run time. Returns which options
@@ -190,7 +316,7 @@ impl Node {
         if self.reloads.config().mqtt_files.obstacle().is_none()
             && let Some(why) = new.mqtt_files.obstacle()
         {
-            return Err(Refusal::Reload(why));
+            return Err(self.reloads.refusal(&why));
         }
         self.rooms.with(|rooms| rooms.restrict_rooms(&mut new));
         let mut changes = self.reloads.compare(&mut new);
@@ -206,12 +332,7 @@ impl Node {
         self.change_peers(&new, now);
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.replace(new, &mut changes);
-        self.with_contacts(|contacts, cx| {
-            if features::MODERATION.is_built {
-                apply_access_lists(cx);
-            }
-            contacts.apply(cx);
-        });
+        self.with_contacts(enforce_permissions);
         Ok(changes)
     }
 
@@ -255,18 +376,36 @@ mod tests {
         reloads.config().faults.active(Instant::now()).into_iter().map(|fault| fault.subject).collect()
     }
 
+    /// Waits for a step, and returns whether it has ended the reading of the latest reload.
+    fn is_last_step(reloads: &mut Reloads) -> bool {
+        match future::block_on(reloads.read()) {
+            Reread::Permissions(text) => {
+                reloads.on_permissions_read(text.is_some());
+                false
+            }
+            Reread::All(_) => reloads.on_all_read(),
+        }
+    }
+
     #[test]
-    fn one_reload_runs_at_a_time_and_its_client_waits_for_the_result() {
-        let mut reloads = Reloads::new(&config());
-        let (first, first_answer) = bounded(1);
-        let (second, second_answer) = bounded(1);
-        reloads.begin(first);
-        reloads.begin(second);
-        assert!(matches!(second_answer.try_recv(), Ok(Err(Refusal::Reload(_)))));
-        assert!(matches!(*future::block_on(reloads.read()), Err(ConfigError::NoFile)));
-        assert!(first_answer.is_empty());
-        reloads.finish(Ok(OptionChanges::default()));
-        assert!(matches!(first_answer.try_recv(), Ok(Ok(Answer::Reloaded(_)))));
+    fn a_reload_during_another_reads_the_files_again_and_answers_both_clients() {
+        for steps_before in 0..2 {
+            let mut reloads = Reloads::new(&config());
+            let (first, first_answer) = bounded(1);
+            let (second, second_answer) = bounded(1);
+            reloads.begin(first);
+            for _ in 0..steps_before {
+                assert!(!is_last_step(&mut reloads));
+            }
+            reloads.begin(second);
+            // The outdated step, and both steps of the second reload.
+            assert_eq!([(); 3].map(|()| is_last_step(&mut reloads)), [false, false, true]);
+            assert!(first_answer.is_empty() && second_answer.is_empty());
+            reloads.finish(Ok(OptionChanges::default()));
+            for answer in [first_answer, second_answer] {
+                assert!(matches!(answer.try_recv(), Ok(Ok(Answer::Reloaded(_)))));
+            }
+        }
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
 }
 
 /// Parses the values of an option as peer IDs.
-pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
+pub(crate) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), LISTED_PEERS)?;
     let peer = |value: &String| {
         let quoted = || value.chars().take(PEER_ID_CHARS).collect();

@@ -5,7 +5,7 @@
 
 use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
-use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
+use super::{Config, ConfigError, Grantee, MqttFiles, Service, contacts::ContactList};
 use crate::base::model::Room;
 
 /// The key of the fault that says that the node's program was replaced or deleted since its start.
@@ -58,6 +58,16 @@ pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// Reads the files from the disk again. The command line still takes precedence.
     fn read_again(&self) -> Result<Config, ConfigError>;
 
+    /// Reads the configuration file for [`Self::set_permissions`]. Returns `None` if that is not possible.
+    fn read_text(&self) -> Option<String>;
+
+    /// Replaces the permissions in `config` by those that the text of a configuration file gives, even if it has
+    /// errors.
+    fn set_permissions(&self, text: &str, contacts: &ContactList, config: &mut Config);
+
+    /// Reads the users and the ACL of the MQTT server, and passes them to it, even if any file has errors.
+    fn follow_mqtt_access(&self, files: &MqttFiles);
+
     /// Returns the names of the options that a reload has changed. `before` has the options from before the
     /// reload, and `start` those with which the node started. An option that needs a restart is compared with
     /// `start`, so that every reload reports it until it has its original value again.
@@ -94,6 +104,13 @@ impl Config {
     /// See [`Options::changes`].
     pub(crate) fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
         self.source.options.as_ref().map(|options| options.changes(before, start)).unwrap_or_default()
+    }
+
+    /// See [`Options::set_permissions`].
+    pub(crate) fn set_permissions(&mut self, text: &str, contacts: &ContactList) {
+        if let Some(options) = self.source.options.clone() {
+            options.set_permissions(text, contacts, self);
+        }
     }
 
     /// See [`Options::set_contacts`].

@@ -279,7 +279,7 @@ fn a_reload_takes_a_good_password_file_and_disconnects_who_is_gone() {
     let mut site = Site::start("ada", &["--mqtt-public", "--mqtt-users", &file]);
     let [mut ada, mut bob] = ["ada", "bob"].map(|user| Wire::session(&site, user, user, false));
 
-    fs::write(&file, "ada:plain\n").expect("a file");
+    fs::write(&file, format!("cy:plain\n{ADA}{BOB}\n")).expect("a file");
     assert_eq!(site.node.ask("reload", &[]).text("event"), "error");
     site.node.program.until_logged("line 1 is not a user");
     bob.talk(&PING, &PONG);
@@ -304,6 +304,69 @@ fn a_reload_for_another_address_leaves_the_passwords_in_force() {
     fs::write(&config, "mqtt 127.0.0.1:1\n").expect("a file");
     site.node.done("reload", &[]);
     assert_eq!(site.login(None).err().as_deref(), Some("refused with code 4"));
+}
+
+#[test]
+fn a_deleted_user_is_disconnected_whatever_else_is_wrong() {
+    // The file `users` without Bob, a further line of the configuration, and whether Ada stays.
+    for (users, line, is_ada_listed) in [
+        (Some(ADA.to_owned()), "dance", true),
+        (Some(ADA.to_owned()), "room-file /nonexistent/rooms", true),
+        (Some(ADA.to_owned()), "mqtt 127.0.0.1:1", true),
+        (Some(format!("cy:plain\n{ADA}")), "", true),
+        (Some(String::new()), "", false),
+        (None, "", false),
+    ] {
+        let dir = Dir::new();
+        let addr = format!("127.0.0.1:{}", free_port());
+        let file = dir.file("users", format!("{ADA}{BOB}\n"), 0o600);
+        let lines = format!("mqtt {addr}\nmqtt-users {file}\nmqtt-room den\nmqtt-public\n");
+        let node = Node::start("ada", &["--config", &dir.file("config", &lines, 0o600)]);
+        let mut site = Site { node, addr };
+        let [mut ada, bob] = ["ada", "bob"].map(|user| Wire::session(&site, user, user, false));
+        users.map_or_else(|| fs::remove_file(&file), |users| fs::write(&file, users)).expect("a file");
+        dir.file("config", lines + line, 0o600);
+        site.node.ask("reload", &[]);
+        assert_eq!(bob.rest(), b"", "{line}");
+        assert!(!site.node.done("status", &[]).list("faults").is_empty(), "{line}");
+        if is_ada_listed {
+            ada.talk(&PING, &PONG);
+        } else {
+            assert_eq!(ada.rest(), b"");
+            assert_eq!(site.login(None).err().as_deref(), Some("refused with code 4"));
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_is_deleted_from_the_configuration_admits_nobody_until_it_is_back() {
+    let dir = Dir::new();
+    let addr = format!("127.0.0.1:{}", free_port());
+    let lines = format!("mqtt {addr}\nmqtt-room den\nmqtt-public\n");
+    let node = Node::start("ada", &["--config", &dir.file("config", &lines, 0o600)]);
+    let mut site = Site { node, addr };
+    let client = Wire::session(&site, "a", "ada", false);
+    dir.file("config", "room den", 0o600);
+    site.node.done("reload", &[]);
+    assert_eq!(client.rest(), b"");
+    assert_eq!(site.login(None).err().as_deref(), Some("refused with code 4"));
+    dir.file("config", lines, 0o600);
+    site.node.done("reload", &[]);
+    site.client();
+}
+
+#[test]
+fn an_acl_with_an_error_loses_its_deleted_topics_and_grants_no_new_ones() {
+    let dir = Dir::new();
+    let acl = dir.file("acl", "user bob\ntopic kept/#\ntopic deleted\ntopic deny kept/secret\n", 0o600);
+    let users = dir.file("users", BOB, 0o600);
+    let mut site = Site::start("ada", &["--mqtt-public", "--mqtt-users", &users, "--mqtt-acl", &acl]);
+    let mut bob = Wire::session(&site, "b", "bob", false);
+    dir.file("acl", "user bob\ntopic kept/#\ntopic new\ntopic deny kept/secret/*\n", 0o600);
+    assert!(site.node.ask("reload", &[]).text("message").contains("line 4"));
+    bob.talk(&subscribe("#"), &GRANTED);
+    let sent = ["deleted", "new", "kept/secret", "kept/open"].map(|topic| publish(0, 0, topic, b"x"));
+    bob.talk(&sent.concat(), &sent[3]);
 }
 
 #[test]

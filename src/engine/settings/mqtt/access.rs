@@ -4,6 +4,7 @@
 //! [`MqttFiles`] passes their content to the running server, at the start and after each reload.
 
 mod acl;
+mod following;
 
 use std::{collections::BTreeSet, num::NonZeroU32, sync::Arc, task::Context};
 
@@ -37,6 +38,8 @@ pub(crate) struct MqttAccess {
     pub(crate) certificate: Option<CertificateFiles>,
     /// The TLS configuration from those files, if they can be used.
     pub(crate) tls: Option<Arc<ServerConfig>>,
+    /// Whether only the users and the ACL were read, so that the server's TLS stays as it is.
+    pub(crate) keeps_tls: bool,
 }
 
 /// The paths of `--mqtt-cert` and `--mqtt-key`.
@@ -50,7 +53,7 @@ pub(crate) struct CertificateFiles {
 type Hashes = Vec<(&'static str, [u8; 32])>;
 
 /// A line `topic` or `pattern` of the ACL file.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct AclLine {
     /// The user to whom a `topic` line applies, which is empty for clients without a user name. `None` for a
     /// `pattern` line, which applies to all clients.
@@ -70,6 +73,9 @@ impl AclLine {
 #[derive(Clone, Default)]
 pub(crate) struct MqttFiles {
     hashes: Hashes,
+    /// The paths of `--mqtt-users` and `--mqtt-acl`.
+    users_path: Option<String>,
+    acl_path: Option<String>,
     /// Why the certificate could not be used, until the server has one.
     obstacle: Arc<Mutex<Option<String>>>,
     pending: Arc<PendingAccess>,
@@ -80,6 +86,8 @@ pub(crate) struct MqttFiles {
 struct PendingAccess {
     access: Mutex<Option<MqttAccess>>,
     server_waker: AtomicWaker,
+    /// The ACL that the server was given last.
+    acl: Mutex<Option<Vec<AclLine>>>,
 }
 
 impl std::fmt::Debug for MqttFiles {
@@ -95,7 +103,11 @@ impl MqttFiles {
     /// starts. Other programs replace the certificate and may break it, and the node may be the only way to
     /// reach its machine for a repair.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
-        let mut mqtt_files = MqttFiles::default();
+        let mut mqtt_files = MqttFiles {
+            users_path: paths.users.map(Into::into),
+            acl_path: paths.acl.map(Into::into),
+            ..MqttFiles::default()
+        };
         let mut access = MqttAccess::default();
         if let Some(path) = paths.users {
             read_file("mqtt-users", path, &mut mqtt_files.hashes, |text| {
@@ -114,6 +126,7 @@ impl MqttFiles {
             }
         }
         let users = access.users.clone();
+        mqtt_files.pending.acl.lock().clone_from(&access.acl);
         mqtt_files.swap_pending(Some(access));
         Ok((mqtt_files, users))
     }
@@ -137,6 +150,10 @@ impl MqttFiles {
             }
         }
         self.hashes = new.hashes.clone();
+        self.users_path.clone_from(&new.users_path);
+        self.acl_path.clone_from(&new.acl_path);
+        let acl = new.pending.acl.lock().take();
+        *self.pending.acl.lock() = acl;
         self.swap_pending(new.swap_pending(None));
         self.pending.server_waker.wake();
     }

@@ -16,6 +16,12 @@ impl MqttFiles {
         None
     }
 
+    /// Would pass the valid lines of these files to the server.
+    pub(crate) fn follow(&self, _: Option<&str>, _: Option<&str>) {}
+
+    /// Would make the server refuse all clients.
+    pub(crate) fn admit_nobody(&self) {}
+
     /// Would pass the files that a reload has read to the server.
     pub(crate) fn adopt_reloaded(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
 }

@@ -38,6 +38,22 @@ pub(super) fn parse(text: &str, users: &[MqttUser]) -> Result<Vec<AclLine>, Stri
     Ok(rules)
 }
 
+/// Returns the rules that are valid by themselves, of a file that [`parse`] refuses.
+pub(super) fn valid_rules(text: &str, users: &[MqttUser]) -> Vec<AclLine> {
+    let mut rules = Vec::new();
+    let mut user = "";
+    for (_, line) in entries(text) {
+        let (word, rest) = first_word(line);
+        let word = word.to_ascii_lowercase();
+        if word == "user" {
+            user = parse_user(rest, users).unwrap_or(rest);
+        } else {
+            rules.extend(parse_rule(&word, rest, user));
+        }
+    }
+    rules
+}
+
 /// Returns the name in a `user` line. A name that the password file lacks is accepted, since the user may
 /// just have been removed, unless it is another spelling of a name that the file has.
 fn parse_user<'a>(text: &'a str, users: &[MqttUser]) -> Result<&'a str, String> {
