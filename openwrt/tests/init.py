@@ -76,6 +76,11 @@ class Tables(unittest.TestCase):
             self.assertEqual(written - options, set(), f"warren {mode} does not know them")
             self.assertEqual(options - written - set(LEFT_OUT), set(), "put it into OPTIONS, or say here why not")
 
+    def test_the_script_and_the_node_know_the_same_permissions(self) -> None:
+        source = (FEED.parent / "src/app/config/reload/permissions.rs").read_text()
+        of_node = set(re.findall(r'\("([a-z-]+)", &mut options', source))
+        self.assertEqual(set(re.findall(r"^PERMISSIONS='(.*)'", INIT, re.M)[0].split("|")), of_node - set(LEFT_OUT))
+
     def test_a_running_node_takes_over_what_the_script_thinks(self):
         live = {name.replace("_", "-") for name in re.findall(r"^    (\w+): .*\.reloads\(\)", OPTIONS, re.M)}
         self.assertGreater(len(live), 10)

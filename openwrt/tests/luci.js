@@ -279,12 +279,17 @@ async function settings() {
 				return options[name];
 			} };
 		}
-		render() { return 'rendered'; }
+		async render() { return 'rendered'; }
 	}, NamedSection: 'NamedSection', Flag: 'Flag', Value: 'Value', ListValue: 'ListValue', DynamicList: 'DynamicList' };
 	const page = load('warren/settings', { form, uci: { get: (package_, section, name) => ({ keep: '3d', public_rooms: '0' })[name] } });
 	page.render([ { stdout: '{"cmd":"noRooms"}\n' } ]);
 	assert.deepStrictEqual([ 'room', 'public_rooms', 'keep', 'allow_forward', 'mode' ].filter((name) => options[name]),
 		[ 'keep', 'allow_forward', 'mode' ], 'without rooms, only those of their options show that are set');
+	options = {};
+	const faults = [ { kind: 'configuration', message: 'not reloaded: <b>' }, { kind: 'clock', message: 'unset' } ];
+	const { stdout } = await runScript(control, '/usr/libexec/luci-warren', [ 'show' ]);
+	const faulty = stdout.replace(/"faults":\[[^\]]*\]/, `"faults":${JSON.stringify(faults)}`);
+	assert.strictEqual(words(await page.render([ { stdout: faulty } ])), 'not reloaded: <b> rendered');
 	options = {};
 	assert.strictEqual(await page.render([ {} ]), 'rendered');
 	const script = fs.readFileSync(path.join(__dirname, '../warren/files/warren.init'), 'utf8');

@@ -103,7 +103,7 @@ class Both(Case):
         self.begin(public_rooms="0", room="Den")
         self.assertEqual((self.status()["rooms"], self.faults()), (["Den"], ""))
 
-    def test_a_reload_refuses_a_bad_restriction(self) -> None:
+    def test_a_reload_keeps_a_mistyped_restriction(self) -> None:
         for name in "allow", "deny":
             self.begin(**{name: PEER})
             self.change(f"set warren.main.{name}={PEER[:-1]}", code=1)

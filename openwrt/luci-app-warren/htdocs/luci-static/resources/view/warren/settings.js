@@ -188,6 +188,14 @@ function add(section, tab, [ type, name, title, description, more ]) {
 	}
 }
 
+/* Returns a warning for each setting that is not in force. `printed` is the output of `luci-warren show`. */
+function warnings(printed = '') {
+	const status = printed.split('\n').find((line) => line.includes('"cmd":"status"'));
+	const faults = JSON.parse(status ?? '{}').faults ?? [];
+	return faults.filter((fault) => fault.kind === 'configuration')
+		.map((fault) => E('div', { 'class': 'alert-message warning' }, [ fault.message ]));
+}
+
 return view.extend({
 	load: () => Promise.all([ fs.exec('/usr/libexec/luci-warren', [ 'show' ]).catch(() => ({})), uci.load('warren') ]),
 
@@ -201,6 +209,8 @@ return view.extend({
 			section.tab(tab, title);
 			options.filter(isOffered).forEach((option) => add(section, tab, option));
 		}
-		return map.render();
+		const faults = warnings(shown.stdout);
+		/* The form replaces its own element when it saves, so the warnings stand beside it. */
+		return faults.length ? map.render().then((options) => E('div', {}, [ ...faults, options ])) : map.render();
 	}
 });
