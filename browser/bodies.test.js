@@ -15,7 +15,7 @@ import { Stream } from "./src/net/stream.js";
 import { Yamux } from "./src/net/yamux.js";
 
 const PIECE = limits.BODY_PIECE_BYTES;
-const photo = new Uint8Array(randomBytes(20 * PIECE + 5));
+const photo = concat([0xff, 0xd8, 0xff], randomBytes(20 * PIECE + 2));
 const file = (fields) => ({ room: "garden", name: "pond.jpg", mediaType: "image/jpeg", blob: new Blob([photo]), ...fields });
 
 function peer(secret = random(32), saved = undefined) {
@@ -148,9 +148,13 @@ const box = (kind, ...parts) => {
   const content = Buffer.concat(parts.map((part) => Buffer.from(part, "latin1")));
   return Buffer.concat([bigEndian(content.length + 8, 4), Buffer.from(kind, "latin1"), content]);
 };
-const track = (kind, ...offsets) => box("trak", box("mdia", box("hdlr", Buffer.alloc(8), kind),
-  box("minf", box("stbl", box("stco", ...[0, offsets.length, ...offsets].map((number) => bigEndian(number, 4)))))));
+const table = (kind, ...numbers) => box(kind, ...[0, ...numbers].map((number) => bigEndian(number, 4)));
+const description = box("stsd", Buffer.alloc(8), box("avc1", Buffer.alloc(78), box("avcC", "\x01\0\0\0\xff")));
+/** A track with a sample of six bytes at each offset. */
+const track = (kind, ...offsets) => box("trak", box("mdia", box("hdlr", Buffer.alloc(8), kind), box("minf", box("stbl",
+  description, table("stsz", 6, offsets.length), table("stsc", 1, 1, 1, 1), table("stco", offsets.length, ...offsets)))));
 const video = (data, ...more) => Buffer.concat([box("ftyp", "isom"), box("mdat", data), box("moov", track("vide", 20, 32), ...more)]);
+const FRAME = "\0\0\0\x02e1";
 
 test("a video loses its location, or is refused", async (t) => {
   const { settle, link } = lab(t), ada = peer(), bob = peer();
@@ -159,10 +163,10 @@ test("a video loses its location, or is refused", async (t) => {
     await settle(ada.backend.upload(file({ blob: new Blob([bytes]), original }), () => {}));
     return Buffer.from(await settle(bob.backend.download((await bob.attachments()).map((one) => ({ ...one, room: "garden" })).at(-1), () => {})));
   };
-  const notes = [track("meta", 26, 38), box("udta", "\xa9xyz+48.13")], located = video("frame148.13Nframe211.57E", ...notes);
+  const notes = [track("meta", 26, 38), box("udta", "\xa9xyz+48.13")], located = video(`${FRAME}48.13N${FRAME}11.57E`, ...notes);
   const free = notes.map(({ length }) => box("free", Buffer.alloc(length - 8)));
-  assert.deepEqual(await received(located), video("frame1\0\0\0\0\0\0frame2\0\0\0\0\0\0", ...free));
+  assert.deepEqual(await received(Buffer.concat([located, Buffer.from("+48.13")])), video(`${FRAME}\0\0\0\0\0\0`.repeat(2), ...free));
   assert.deepEqual(await received(located, true), located);
-  const unclean = [video("frame148.13Nframe2", track("sbtl", 26)), video("frame1$GPRMC,"), located.subarray(0, 44), Buffer.from("RIFF\0\0\0\0AVI ")];
-  for (const bytes of unclean) await assert.rejects(received(bytes), ({ message }) => message.includes("send-file"));
+  const unclean = [video(`${FRAME}48.13N${FRAME}`, track("sbtl", 26)), video(FRAME), located.subarray(0, 44), Buffer.from("RIFF\0\0\0\0AVI ")];
+  for (const bytes of unclean) await assert.rejects(received(bytes), ({ message }) => message.includes("--original"));
 });

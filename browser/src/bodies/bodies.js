@@ -5,7 +5,7 @@ import { msOf } from "../rooms/envelope.js";
 import { hasSecret } from "../rooms/invitation.js";
 import { Refusal, debug, pause, refuseUnless } from "../tasks.js";
 import { Body, KEY_BYTES } from "./body.js";
-import { removeLocation } from "./location.js";
+import { withoutLocation } from "./location.js";
 import { Shelf, nameOf } from "./shelf.js";
 import * as wire from "./wire.js";
 
@@ -58,12 +58,12 @@ export class Bodies {
     refuseUnless(this.#sending + size <= limits.BODY_MEMORY_BYTES, "publish", `'${name}' is not sent: wait for the other files`);
     this.#sending += size;
     try {
-      const bytes = new Uint8Array(await blob.arrayBuffer());
-      if (!original) removeLocation(bytes, name);
+      const whole = new Uint8Array(await blob.arrayBuffer());
+      const bytes = original ? whole : withoutLocation(whole, name, mediaType);
       const isLeak = !room.access && (hasSecret(name) || hasSecret(new TextDecoder().decode(bytes)));
       refuseUnless(!isLeak, "publish", `'${name}' has an invitation to a private room, and this room is public`);
       const key = room.access ? random(KEY_BYTES) : EMPTY, body = await Body.seal(bytes, key);
-      return await this.#share(room, body, { size, hash: body.hash, key, mediaType, name }, reply, onProgress);
+      return await this.#share(room, body, { size: bytes.length, hash: body.hash, key, mediaType, name }, reply, onProgress);
     } finally {
       this.#sending -= size;
     }

@@ -1,88 +1,63 @@
-// Removes the location from a video before it is attached, as a node does in src/base/files/photo.rs. The interface has
-// already drawn a photo anew, or has asked the user.
+// Lets a picture or video be attached only if it is known to carry no location, as src/base/files/photo.rs does for a
+// node. The page has room for fewer formats, and refuses the others.
 import { refuseUnless } from "../tasks.js";
+import { cleanMovie, latin1 } from "./movie.js";
 
-/** @typedef {{ kind: string, start: number, content: number, end: number }} Box A box of ISO/IEC 14496-12. */
-
-/** Formats that can have a location, and that the page cannot clean: raw photos, JPEG 2000 and XL, Photoshop, AVI, MPEG-TS. */
-const UNSUPPORTED = /^(II(U\0|R[OS])|FUJIFILMCCD|\0\0\0\f(jP |JXL) |8BPS\0|RIFF.{4}AVI |(?=.*\0)((G.{187}){8}|(.{4}G.{187}){8}))/s;
-/** A GIF or a Matroska video with a location, subtitles or a data track. */
-const LOCATED = /^(GIF8.*GPSLatitude|.E\xdf\xa3.*(LOCATION|S_TEXT\/|D_WEBVTT\/|GPSLatitude))/s;
-const BOXED = /^(.{4}ftyp|[^ -\xff].{3}(moov|mdat|wide|free|skip|pnot))/s;
-const LOCATION_MARKS = /\xa9xyz|loci|quicktime\.location|ns\.adobe\.com|Exif|GPMF/;
-/** Positions that a camera has put outside all tracks. */
-const STRAY_MARKS = /G[PN]RMC,|GPGGA,|freeGPS|8db42d694ccc4187|\x9afMDPM/;
-/** Bytes that one call can take as arguments. */
-const ARGUMENTS = 8192;
+/** JPEG and PNG. The interface has drawn such a photo anew, and sends an original only after asking the user. */
+const DRAWN = /^(\xff\xd8\xff|\x89PNG)/;
+const BOXED = /^[^ -\xff].{3}([fs]typ|moo[vf]|mdat|wide|free|skip|pnot)/s;
+/** Documents, archives and programs. */
+const ORDINARY = /^(%PDF|PK|.\x8b|BZh|.?7z|Rar!|\(\xb5|!<arch|.ELF|MZ|\xd0\xcf|.{257}ustar)/s;
+/** Other pictures and videos, in the order of a node's list, and songs whose cover is in base64. */
+const UNSUPPORTED = new RegExp("^(II[*+RUI\xbc]|MM[\0O]|.{6}HEAP|FUJI|FOVb|\0MRM|.{4}(JXL|jP ) |8BPS|gimp|RIFF.{4}(AVI|WEBP)|" +
+  ".E\xdf\xa3|FLV|\x06\x0e\\+4|\\.RMF|nut/|0&\xb2u|\0\0\0?\x01[\xb0-\xbag'@]|OggS.*(theora|_PICTURE=)|(.{4})?(G.{187}(.{4})?){3}G)", "s");
+const NAMED = /\.(jpe?g|png|gif|tiff?|bmp|h26.|hei[cf]|jxl|raw|mp4|mov|mkv|avi|m?ts|mpg)$/i;
+/** How the metadata of a photo begins, wherever that photo is embedded. */
+const METADATA = /Exif\0\0(II|MM)|II\*\0\x08\0\0\0|MM\0\*\0\0\0\x08|adobe\.com\/(exif\/|xap\/1\.0\/\0)|XML:com\.adobe|Photoshop 3\.0\0|Raw profile/;
+/** An embedded JPEG or PNG with further parts before its pixels, such as a comment. */
+const ANNOTATED = /\0\x10JFIF.{10}(?!(\xff\xfe\0.Lavc[\d.]+\0)?\xff[\xdb\xe2])|\rIHDR.{0,999}(tEX|[iz]TX)t/s;
+const DRAWING_WITH_PHOTO = /^[^<]{0,9}(<[?!][^>]*>\s*)*<svg.*(data:image\/|GPSLatitude)/s;
 
 /**
- * Overwrites the location in `bytes`, or refuses the file. A file that is no video stays unchanged.
+ * Returns what may be attached of a file, or refuses it. `bytes` are changed.
  * @param {Uint8Array} bytes
  * @param {string} name
+ * @param {string} mediaType
  */
-export function removeLocation(bytes, name) {
-  const textOf = (start = 0, end = bytes.length) => {
-    let text = "";
-    for (let at = start; at < end; at += ARGUMENTS) text += String.fromCharCode(...bytes.subarray(at, Math.min(at + ARGUMENTS, end)));
-    return text;
-  };
-  const check = (/** @type {unknown} */ isClean) => refuseUnless(isClean, "file",
-    `'${name}' may tell where it was taken, and this page cannot remove that; 'warren send-file' sends it as it is`);
-  const head = textOf(0, 8 * 192);
-  check(!UNSUPPORTED.test(head) && !(/^(GIF8|.E\xdf\xa3)/s.test(head) && LOCATED.test(textOf())));
-  if (!BOXED.test(head)) return;
+export function withoutLocation(bytes, name, mediaType) {
+  const check = (/** @type {unknown} */ isClean) => refuseUnless(isClean, "file", `'${name}' may tell where it was ` +
+    "taken, and this page cannot remove that; on a node, 'warren send-file' or 'warren attach --original' sends it as it is");
+  const text = latin1(bytes);
+  check(!DRAWING_WITH_PHOTO.test(text));
+  if (DRAWN.test(text) || !bytes.includes(0) || ORDINARY.test(text)) return bytes;
+  if (BOXED.test(text)) bytes = cleanMovie(bytes, check);
+  else if (text.startsWith("GIF8")) bytes = cleanGif(bytes, text, check);
+  else check(!UNSUPPORTED.test(text) && !NAMED.test(name) && !/^(image|video)/.test(mediaType));
+  const rest = latin1(bytes);
+  check(!METADATA.test(rest) && !ANNOTATED.test(rest));
+  return bytes;
+}
 
-  const number = (/** @type {number} */ at) => bytes.subarray(at, at + 4).reduce((sum, byte) => sum * 256 + byte, 0);
-  /** @type {(parent?: Box) => Box[]} */
-  const children = (parent) => {
-    const boxes = [];
-    for (let start = parent?.content ?? 0, last = parent?.end ?? 0; start + 8 <= last;) {
-      const size = number(start), content = start + (size === 1 ? 16 : 8);
-      const end = size ? start + (size === 1 ? number(start + 12) : size) : last;
-      if (end < content || end > last) break;
-      boxes.push({ kind: textOf(start + 4, start + 8), start, content, end });
-      start = end;
+/**
+ * Keeps the frames of a GIF, and the extensions for their timing, for repeating and for the colours.
+ * @param {Uint8Array} bytes
+ * @param {string} text The bytes as they were.
+ * @param {(isClean: unknown) => void} check
+ */
+function cleanGif(bytes, text, check) {
+  const palette = (/** @type {number} */ at) => (bytes[at] & 128 ? 6 << (bytes[at] & 7) : 0);
+  let at = 13 + palette(10), written = at;
+  while (text[at] !== ";") {
+    const start = at, isFrame = text[at] === ",";
+    check(isFrame || text[at] === "!");
+    at += isFrame ? 11 + palette(at + 9) : 2;
+    while (bytes[at]) at += 1 + bytes[at];
+    at++;
+    if (isFrame || /^!(\xf9|\xff\v(NETSCAPE|ICCRGB))/.test(text.slice(start, start + 11))) {
+      bytes.copyWithin(written, start, at);
+      written += at - start;
     }
-    return boxes;
-  };
-  /** @type {(box: Box | undefined, path: string) => Box | undefined} */
-  const find = (box, path) => path.split("/").reduce((parent, kind) => children(parent).find((one) => one.kind === kind), box);
-  const erase = (/** @type {Box} */ { start, content, end }) => bytes.fill(0, content, end).set([102, 114, 101, 101], start + 4);
-
-  const file = { kind: "", start: 0, content: 0, end: bytes.length }, top = children(file), movie = find(file, "moov");
-  // The box `meta` of a photo lists items, which may have a location.
-  check(movie && top.at(-1)?.end === bytes.length && !top.some((box) => box.kind === "meta" && textOf(box.content, box.end).includes("iinf")));
-  const tracks = children(movie).filter(({ kind }) => kind === "trak");
-  for (const box of [...top, ...[movie, ...tracks].flatMap(children)]) {
-    const isLocated = /meta|udta|uuid|free|skip/.test(box.kind) && LOCATION_MARKS.test(textOf(box.content, box.end));
-    if (isLocated || /mpvd|sefd|^gps|GPS /.test(box.kind)) erase(box);
   }
-  const kinds = tracks.map((track) => {
-    const handler = find(track, "mdia/hdlr");
-    return handler ? textOf(handler.content + 8, handler.content + 12) : "";
-  });
-  // A text track of a video may have the positions of a drone.
-  check(!kinds.includes("vide") || !/text|sbtl|subt/.test(kinds.join()));
-  const dropped = tracks.filter((_, at) => !/vide|soun|pict|auxv|tmcd|text|sbtl|subt/.test(kinds[at]));
-  if (dropped.length) {
-    check(!find(movie, "mvex"));
-    // The tracks are interleaved in chunks. A chunk ends at the latest where the next one begins.
-    const chunks = [];
-    for (const track of tracks) {
-      const tables = find(track, "mdia/minf/stbl"), table = find(tables, "stco") ?? find(tables, "co64");
-      check(table);
-      const { kind, content, end } = Object(table), width = kind === "stco" ? 4 : 8, isKept = +!dropped.includes(track);
-      const last = Math.min(end, content + 8 + number(content + 4) * width);
-      for (let at = content + 4 + width; at < last; at += width) chunks.push({ offset: number(at), isKept });
-    }
-    chunks.sort((a, b) => a.offset - b.offset || a.isKept - b.isKept);
-    for (const [at, { offset, isKept }] of chunks.entries()) {
-      if (isKept) continue;
-      const data = top.find(({ kind, content, end }) => kind === "mdat" && content <= offset && offset <= end);
-      check(data);
-      bytes.fill(0, offset, Math.min(Object(data).end, chunks[at + 1]?.offset ?? Infinity));
-    }
-    dropped.forEach(erase);
-  }
-  check(!STRAY_MARKS.test(textOf()));
+  bytes[written] = bytes[at];
+  return bytes.subarray(0, written + 1);
 }
