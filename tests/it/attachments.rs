@@ -20,7 +20,7 @@ fn an_attachment_outlasts_its_sender_and_is_saved_under_a_safe_new_name() {
     let fields = r#""subject":"attachment","size":2,"name":"../.a\u001b[2J\n.txt""#;
     assert_eq!(ask(&mut ada, "send_large", fields).text("event"), "ok");
     ada.done("append", &[("text", "hi")]);
-    let photo = [&[0xff, 0xd8, 0xff][..], &[7; 100_000]].concat();
+    let photo = [&b"\xff\xd8\xff\xda\0\x02"[..], &[7; 100_000], b"\xff\xd9"].concat();
     let (file, control) = (dir.file("cat.jpg", &photo, 0o600), dir.path("ada.socket"));
     let ended = finish(&dir, &["ctl", "--control", &control, "attach", &file]);
     assert_eq!(ended.code, Some(0), "{ended:?}");

@@ -105,7 +105,7 @@ impl Handle {
     }
 }
 
-fn no_thread(why: io::Error) -> Refusal {
+pub(super) fn no_thread(why: io::Error) -> Refusal {
     Refusal::File(format!("cannot start a thread: {why}; try again later"))
 }
 

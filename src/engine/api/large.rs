@@ -10,7 +10,9 @@ use futures::future::BoxFuture;
 use smol::future;
 
 use super::{
-    Answer, Command, Handle, Refusal, SendMode, limits,
+    Answer, Command, Handle, Refusal, SendMode,
+    attachments::no_thread,
+    limits,
     payload::{LargePayload, PayloadCommand, Pieces, cipher},
     revising::{MessageSelector, ReviseRequest},
 };
@@ -25,6 +27,7 @@ use crate::{
             limits::TEXT_BYTES,
             recovery_code::{CodeGuard, Scanner},
         },
+        on_thread,
     },
     engine::limits::PAYLOAD_PIECE_BYTES,
 };
@@ -163,9 +166,8 @@ impl Handle {
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
                 return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
             }
-            if data.subject.as_str() == ATTACHMENT && !is_original {
-                photo::remove_location(&mut data.bytes)
-                    .map_err(|why| Refusal::File(format!("cannot attach the file: {why}")))?;
+            if features::HAS_LARGE && data.subject.as_str() == ATTACHMENT && !is_original {
+                data.bytes = without_location(data.bytes, name.clone(), media_type.clone()).await?;
             }
             // Wait for this client's earlier commands, which may join the room that is looked up below. The
             // node answers `WhoAmI` after them, and the answer itself is not needed.
@@ -216,6 +218,14 @@ impl Handle {
         self.requests.send(command, mode, answer).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
+}
+
+/// Cleans an attachment. That reads all of it, which takes a router a while, so it runs on a thread.
+async fn without_location(bytes: Vec<u8>, name: String, media_type: String) -> Result<Vec<u8>, Refusal> {
+    on_thread::run(move || photo::remove_location(bytes, &name, &media_type))
+        .await
+        .map_err(no_thread)?
+        .map_err(|why| Refusal::File(format!("cannot attach the file: {why}")))
 }
 
 /// Rejects a large payload that contains a recovery code.

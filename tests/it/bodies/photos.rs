@@ -1,5 +1,8 @@
 //! An attached photo or video does not tell where it was taken.
 
+mod corpus;
+mod oracle;
+
 use std::{fs, net::TcpStream};
 
 use data_encoding::BASE64;
@@ -11,7 +14,7 @@ const START: &[u8] = b"\xff\xd8";
 const LOCATION: &[u8] = b"\xff\xe1\0\x12Exif\0\x0048.13N 11E";
 const PIXELS: &[u8] = b"\xff\xda\0\x02pixels\xff\xd9";
 
-/// A raw photo with GPS data.
+/// The beginning of a raw photo with GPS data.
 const RAW: &[u8] = b"II*\0\x08\0\0\0\x01\0\x25\x88\x04\0\x01\0\0\0\x1a\0\0\0\0\0\0\x0048.13N 11E";
 
 fn upload(node: &mut Node, name: &str, bytes: &[u8], fields: &str) -> Json {
@@ -62,51 +65,19 @@ fn a_photo_that_cannot_be_cleaned_is_sent_only_on_request() {
     }
 }
 
-fn boxed(kind: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-    let content = parts.concat();
-    [&(content.len() as u32 + 8).to_be_bytes(), kind, &content].concat()
-}
-
-/// A track whose chunks begin at these offsets.
-fn track(kind: &[u8], offsets: [u8; 2]) -> Vec<u8> {
-    let table = boxed(b"stco", &[&[0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, offsets[0], 0, 0, 0, offsets[1]]]);
-    let tables = boxed(b"minf", &[&boxed(b"stbl", &[&table])]);
-    boxed(b"trak", &[&boxed(b"mdia", &[&boxed(b"hdlr", &[&[0; 8], kind]), &tables])])
-}
-
-/// A video whose `data` begins at the offset 20, and has frames there and at 32.
-fn video(data: &[u8], more: &[u8]) -> Vec<u8> {
-    let movie = boxed(b"moov", &[&track(b"vide", [20, 32]), more]);
-    [boxed(b"ftyp", &[b"isom"]), boxed(b"mdat", &[data]), movie].concat()
-}
-
 #[test]
-fn a_video_loses_its_route_or_is_refused() {
-    const DATA: &[u8] = b"frame148.13Nframe211.57E";
+fn a_file_of_no_known_format_is_judged_by_its_name_and_its_media_type() {
+    const UNKNOWN: &[u8] = b"\x07\0 48.13N 11E";
     let mut ada = Node::start("ada", &[]);
     let mut bob = Node::beside(&ada, "bob", &[]);
     ada.meets(&bob);
-    let [route, sound, subtitles] = [b"meta", b"soun", b"sbtl"].map(|kind| track(kind, [26, 38]));
-    let erased =
-        video(b"frame1\0\0\0\0\0\0frame2\0\0\0\0\0\0", &boxed(b"free", &[&vec![0; route.len() - 8]]));
-    for (name, sent, expected) in
-        [("route.mp4", video(DATA, &route), erased), ("sound.mp4", video(DATA, &sound), video(DATA, &sound))]
-    {
-        ada.done("attach", &[("path", &ada.dir.file(name, sent, 0o600))]);
-        assert_eq!(received(&mut bob, name), expected, "{name}");
-    }
-    for (name, bytes) in [
-        ("drone.mp4", video(DATA, &subtitles)),
-        ("fragments.mp4", video(DATA, &[route.clone(), boxed(b"mvex", &[])].concat())),
-        ("outside.mp4", video(DATA, &track(b"meta", [26, 200]))),
-        ("unfinished.mp4", video(DATA, &route)[..44].to_vec()),
-        ("dashcam.mp4", video(b"frame1$GPRMC,4808.2,N", &[])),
-        ("dashcam.avi", b"RIFF\0\0\0\0AVI ".to_vec()),
-        ("dashcam.ts", [&b"G"[..], &[0; 187]].concat().repeat(8)),
-        ("tagged.mkv", b"\x1a\x45\xdf\xa3LOCATION+48.13".to_vec()),
-    ] {
-        let refusal = ada.ask("attach", &[("path", &ada.dir.file(name, bytes, 0o600))]);
-        assert!(refusal.text("message").contains("send-file"), "{name}: {refusal:?}");
+    let refusal = ada.ask("attach", &[("path", &ada.dir.file("camera.BRAW", UNKNOWN, 0o600))]);
+    assert!(refusal.text("message").contains("--original"), "{refusal:?}");
+    let labels = r#""subject":"attachment","mediaType":"video/x-new""#;
+    assert_eq!(upload(&mut ada, "camera", UNKNOWN, labels).text("error"), "file");
+    for (name, bytes) in [("firmware.bin", UNKNOWN), ("script.ts", b"let place = 48.13;")] {
+        ada.done("attach", &[("path", &ada.dir.file(name, bytes, 0o600))]);
+        assert_eq!(received(&mut bob, name), bytes, "{name}");
     }
 }
 

@@ -1,116 +1,116 @@
-//! Erases the tracks of an MP4 or QuickTime video that have neither pictures nor sound. Phones, drones and action
-//! cameras record their route in such tracks.
-//!
-//! The data of all tracks is interleaved in the box `mdat`, in chunks. A track lists the offsets of its
-//! chunks, so a chunk ends at the latest where the next one of any track begins.
+//! Keeps the tracks of a movie that have pictures or sound. Phones, drones and action cameras record their route in
+//! further tracks, which are erased.
 
 use std::ops::Range;
 
-use super::{Found, box_at, child, erase};
+use super::{
+    Found, Pruning, child, erase, next_box, next_of_kind,
+    samples::{self, Packing, Track},
+};
+use crate::base::files::photo::{cursor::Cursor, frames::Codec, kept::Kept};
 
-/// Maximum number of chunks in a video with such tracks, so that their list takes at most 1 MiB. A chunk for each
-/// frame of three tracks would reach it after 24 minutes, which do not fit into an attachment.
-const MAX_CHUNKS: usize = 128 * 1024;
+/// Maximum number of tracks that stay. It bounds the work, and a film in many languages has fewer.
+const MAX_TRACKS: usize = 64;
 
-/// The start of a chunk.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Chunk {
-    offset: u32,
-    is_kept: bool,
-}
+/// Size of the fields with which the description of a picture begins. Boxes follow them.
+const PICTURE_FIELDS_BYTES: usize = 78;
 
-/// Erases the metadata tracks of `movie`, which has the children of the box `moov`. Returns `None` if the file
-/// has such a track and it cannot be erased.
-pub(super) fn erase_metadata(bytes: &mut [u8], movie: Range<usize>, is_photo: bool) -> Option<()> {
-    let has_kind = |kinds: &[&[u8; 4]]| {
-        tracks(bytes, movie.clone()).any(|(_, kind)| kinds.iter().any(|wanted| **wanted == kind))
-    };
-    let text_kinds = [b"text", b"sbtl", b"subt"];
-    // A text track of a video may have subtitles that the user wants, or the positions of a drone. Without pictures,
-    // it has the chapters of a recording.
-    if has_kind(&[b"vide"]) && has_kind(&text_kinds) {
-        return None;
-    }
-    let is_kept = |kind: &[u8; 4]| {
-        matches!(kind, b"vide" | b"soun" | b"pict" | b"auxv" | b"tmcd") || text_kinds.contains(&kind)
-    };
-    if tracks(bytes, movie.clone()).all(|(_, kind)| is_kept(&kind)) {
-        return Some(());
-    }
-    // The items of a photo and the fragments of a video are not in the lists of chunks.
-    if is_photo || child(bytes, movie.clone(), b"mvex").is_some() {
-        return None;
-    }
-    let mut chunks = Vec::new();
-    for (track, kind) in tracks(bytes, movie.clone()) {
-        add_chunks(bytes, &track, is_kept(&kind), &mut chunks)?;
-    }
-    erase_chunks(bytes, chunks)?;
-    let mut rest = movie;
-    while let Some((track, kind)) = next_track(bytes, &mut rest) {
-        if !is_kept(&kind) {
-            erase(bytes, &track);
+/// Cleans the tracks of `movie`, which has the children of the box `moov`. Returns whether one has pictures.
+pub(super) fn clean(bytes: &mut [u8], movie: Range<usize>, kept: &mut Kept) -> Option<bool> {
+    let mut tracks = Vec::new();
+    let mut has_pictures = false;
+    let mut has_text = false;
+    let mut rest = Cursor::new(movie.clone());
+    while let Some(found) = next_of_kind(bytes, &mut rest, b"trak") {
+        let media = child(bytes, found.content.clone(), b"mdia")?;
+        let mut handler = Cursor::new(child(bytes, media.clone(), b"hdlr")?);
+        handler.skip(8)?;
+        let kind = handler.code(bytes)?;
+        let is_picture = matches!(&kind, b"vide" | b"pict" | b"auxv");
+        let is_text = matches!(&kind, b"text" | b"sbtl" | b"subt");
+        if !is_picture && !is_text && !matches!(&kind, b"soun" | b"tmcd") {
+            erase(bytes, &found);
+            continue;
         }
-    }
-    Some(())
-}
-
-/// Lists the tracks of a movie, each with its kind.
-fn tracks(bytes: &[u8], mut movie: Range<usize>) -> impl Iterator<Item = (Found, [u8; 4])> {
-    std::iter::from_fn(move || next_track(bytes, &mut movie))
-}
-
-/// Takes the next track from `rest`, with the kind that its handler names. A box without media is no track.
-fn next_track(bytes: &[u8], rest: &mut Range<usize>) -> Option<(Found, [u8; 4])> {
-    loop {
-        let found = box_at(bytes, rest.clone())?;
-        rest.start = found.content.end;
-        if found.kind == *b"trak"
-            && let Some(media) = child(bytes, found.content.clone(), b"mdia")
-        {
-            let handler =
-                child(bytes, media, b"hdlr").and_then(|handler| bytes[handler].get(8..)?.first_chunk());
-            return Some((found, handler.copied().unwrap_or_default()));
-        }
-    }
-}
-
-/// Reads a track's list of chunks, whose offsets have 32 or 64 bits.
-fn add_chunks(bytes: &[u8], track: &Found, is_kept: bool, chunks: &mut Vec<Chunk>) -> Option<()> {
-    let mut tables = track.content.clone();
-    for kind in [b"mdia", b"minf", b"stbl"] {
-        tables = child(bytes, tables, kind)?;
-    }
-    let (table, width) = match child(bytes, tables.clone(), b"stco") {
-        Some(table) => (table, 4),
-        None => (child(bytes, tables, b"co64")?, 8),
-    };
-    let count = u32::from_be_bytes(*bytes[table.clone()].get(4..)?.first_chunk()?) as usize;
-    if count > MAX_CHUNKS - chunks.len() {
-        return None;
-    }
-    // An attachment is far smaller than 4 GiB, so the low half of an offset is enough.
-    for entry in bytes[table].get(8..8 + count * width)?.chunks_exact(width) {
-        chunks.push(Chunk { offset: u32::from_be_bytes(*entry.last_chunk()?), is_kept });
-    }
-    Some(())
-}
-
-/// Overwrites the chunks that are not kept. Returns `None` if one of them is outside the boxes `mdat`.
-fn erase_chunks(bytes: &mut [u8], mut chunks: Vec<Chunk>) -> Option<()> {
-    // An empty chunk can have the offset of a kept one. It then comes first, and so stays empty.
-    chunks.sort_unstable();
-    let mut data = 0..0;
-    for (at, chunk) in chunks.iter().enumerate().filter(|(_, chunk)| !chunk.is_kept) {
-        let start = chunk.offset as usize;
-        while data.end < start {
-            data = child(bytes, data.end..bytes.len(), b"mdat")?;
-        }
-        if start < data.start {
+        has_pictures |= is_picture;
+        has_text |= is_text;
+        let tables = child(bytes, child(bytes, media, b"minf")?, b"stbl")?;
+        let mut descriptions = Cursor::new(child(bytes, tables.clone(), b"stsd")?);
+        descriptions.skip(8)?;
+        let first = next_box(bytes, &mut descriptions.clone())?;
+        let track = Track {
+            id: id_of(bytes, &found)?,
+            codec: if is_picture { clean_descriptions(bytes, descriptions, kept)? } else { Codec::Plain },
+            packing: if kind == *b"soun" { packing_of(bytes, &first) } else { None },
+        };
+        samples::clean_chunks(bytes, tables, &track, kept)?;
+        tracks.push(track);
+        if tracks.len() > MAX_TRACKS {
             return None;
         }
-        let end = chunks.get(at + 1).map_or(data.end, |next| data.end.min(next.offset as usize));
-        bytes[start..end].fill(0);
     }
-    Some(())
+    // A text track of a video may have subtitles that the user wants, or the positions of a drone. Without pictures,
+    // it has the chapters of a recording.
+    if tracks.is_empty() || has_pictures && has_text {
+        return None;
+    }
+    samples::clean_fragments(bytes, movie, &tracks, kept)?;
+    Some(has_pictures)
+}
+
+fn id_of(bytes: &[u8], track: &Found) -> Option<usize> {
+    let mut header = Cursor::new(child(bytes, track.content.clone(), b"tkhd")?);
+    let version = header.big(bytes, 4)? >> 24;
+    // Two times precede the ID.
+    header.skip(if version == 0 { 8 } else { 16 })?;
+    header.big(bytes, 4)
+}
+
+/// Cleans the descriptions of a track's pictures, and returns their codec, which must be the same in all.
+fn clean_descriptions(bytes: &mut [u8], mut descriptions: Cursor, kept: &Kept) -> Option<Codec> {
+    let mut common = None;
+    while let Some(description) = next_box(bytes, &mut descriptions) {
+        let mut fields = Cursor::new(description.content);
+        fields.skip(PICTURE_FIELDS_BYTES)?;
+        let configuration = |kind| child(bytes, fields.rest(), kind);
+        let codec = match &description.kind {
+            b"avc1" | b"avc3" => Codec::avc(&bytes[configuration(b"avcC")?])?,
+            b"hvc1" | b"hev1" | b"dvh1" | b"dvhe" => {
+                let configuration = configuration(b"hvcC")?;
+                Codec::hevc(&mut bytes[configuration])?
+            }
+            b"av01" => Codec::Av1,
+            b"mp4v" => Codec::Mpeg,
+            b"jpeg" | b"png " => Codec::Stills,
+            b"vp08" | b"vp09" | b"s263" | b"h263" => Codec::Plain,
+            b"apco" | b"apcs" | b"apcn" | b"apch" | b"ap4h" | b"ap4x" => Codec::Plain,
+            _ => return None,
+        };
+        if common.replace(codec).is_some_and(|earlier| earlier != codec) {
+            return None;
+        }
+        Pruning { kept, is_song: false }.prune(bytes, fields.rest(), 1)?;
+    }
+    common
+}
+
+/// Reads the size of the samples from a QuickTime description of sound, for the codecs whose tables do not state it.
+fn packing_of(bytes: &[u8], description: &Found) -> Option<Packing> {
+    let field = |at, length| {
+        let mut fields = Cursor::new(description.content.clone());
+        fields.skip(at)?;
+        fields.big(bytes, length)
+    };
+    let version = field(8, 2)?;
+    let channels = field(16, 2)?;
+    match &description.kind {
+        _ if version == 1 => Some(Packing { samples: field(28, 4)?, bytes: field(36, 4)? }),
+        _ if version == 2 => Some(Packing { samples: field(60, 4)?, bytes: field(56, 4)? }),
+        b"twos" | b"sowt" | b"raw " | b"NONE" => {
+            Some(Packing { samples: 1, bytes: channels * (field(18, 2)? / 8) })
+        }
+        b"ulaw" | b"alaw" => Some(Packing { samples: 1, bytes: channels }),
+        b"ima4" => Some(Packing { samples: 64, bytes: channels * 34 }),
+        _ => None,
+    }
 }
