@@ -13,9 +13,9 @@ const UNSUPPORTED = new RegExp("^(II[*+RUI\xbc]|MM[\0O]|.{6}HEAP|FUJI|FOVb|\0MRM
   ".E\xdf\xa3|FLV|\x06\x0e\\+4|\\.RMF|nut/|0&\xb2u|\0\0\0?\x01[\xb0-\xbag'@]|OggS.*(theora|_PICTURE=)|(.{4})?(G.{187}(.{4})?){3}G)", "s");
 const NAMED = /\.(jpe?g|png|gif|tiff?|bmp|h26.|hei[cf]|jxl|raw|mp4|mov|mkv|avi|m?ts|mpg)$/i;
 /** How the metadata of a photo begins, wherever that photo is embedded. */
-const METADATA = /Exif\0\0(II|MM)|II\*\0\x08\0\0\0|MM\0\*\0\0\0\x08|adobe\.com\/(exif\/|xap\/1\.0\/\0)|XML:com\.adobe|Photoshop 3\.0\0|Raw profile/;
+const METADATA = /Exif\0\0(II|MM)|II\*\0[\b]\0\0\0|MM\0\*\0\0\0[\b]|adobe\.com\/(exif\/|xap\/1\.0\/\0)|XML:com\.adobe|Photoshop 3\.0\0|Raw profile/;
 /** An embedded JPEG or PNG with further parts before its pixels, such as a comment. */
-const ANNOTATED = /\0\x10JFIF.{10}(?!(\xff\xfe\0.Lavc[\d.]+\0)?\xff[\xdb\xe2])|\rIHDR.{0,999}(tEX|[iz]TX)t/s;
+const ANNOTATED = /\xe0\0.JFIF.{10}(?!(\xff\xfe\0.Lavc[\d.]+\0)?\xff[\xdb\xe2])|\rIHDR.{0,999}(tEX|[iz]TX)t/s;
 const DRAWING_WITH_PHOTO = /^[^<]{0,9}(<[?!][^>]*>\s*)*<svg.*(data:image\/|GPSLatitude)/s;
 
 /**

@@ -7,7 +7,7 @@ const CONTAINERS = /moov|trak|edts|mdia|minf|stbl/;
 /** The needed boxes: for tracks, their tables, and for decoding and showing a picture. */
 const NEEDED = /ftyp|(mv|tk|md|[vsn]m|gm)hd|tref|elst|hdlr|dinf|st(s[dscz]|ts|co)|ctts|cslg|sdtp|co64|sgpd|sbgp|(avc|hvc|lhv|dv.)C|colr|mdcv|clli|amve|pasp|clap|fiel/;
 /** The notes on brightness, and the versions of x264 and x265, each behind its type and size. */
-const NEEDED_NOTES = /^(\x04\xff*.(\xb5\0[;<]|&\0\x04)|\x05\xff*.(\xdcE\xe9\xbd|,\xa2\xde\t))/s;
+const NEEDED_NOTES = /^.\xff*.(\xb5\0[;<]|&\0\cD|\xdcE\xe9\xbd|,\xa2\xde\t)/s;
 /** Bytes that one call can take as arguments. */
 const ARGUMENTS = 8192;
 

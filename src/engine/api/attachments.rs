@@ -18,7 +18,9 @@ use futures::future::BoxFuture;
 
 use super::{
     Answer, Command, Earlier, Handle, LargePayload, Paging, Refusal, Transfer, TransferState,
-    command::ClientTask, large::Prepared, limits,
+    command::ClientTask,
+    large::{Prepared, no_thread},
+    limits,
 };
 use crate::{
     base::{
@@ -103,10 +105,6 @@ impl Handle {
             Ok(Prepared::Answered(answer.into()))
         })
     }
-}
-
-pub(super) fn no_thread(why: io::Error) -> Refusal {
-    Refusal::File(format!("cannot start a thread: {why}; try again later"))
 }
 
 /// Reads a file of at most `most` bytes, and returns the command that sends it as an attachment.

@@ -4,15 +4,13 @@
 //! to it. The client's own task encrypts and hashes the large payload, so that the node is not blocked. Other
 //! commands that need several steps, such as edits, are prepared here in the same way.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use futures::future::BoxFuture;
 use smol::future;
 
 use super::{
-    Answer, Command, Handle, Refusal, SendMode,
-    attachments::no_thread,
-    limits,
+    Answer, Command, Handle, Refusal, SendMode, limits,
     payload::{LargePayload, PayloadCommand, Pieces, cipher},
     revising::{MessageSelector, ReviseRequest},
 };
@@ -226,6 +224,10 @@ async fn without_location(bytes: Vec<u8>, name: String, media_type: String) -> R
         .await
         .map_err(no_thread)?
         .map_err(|why| Refusal::File(format!("cannot attach the file: {why}")))
+}
+
+pub(super) fn no_thread(why: io::Error) -> Refusal {
+    Refusal::File(format!("cannot start a thread: {why}; try again later"))
 }
 
 /// Rejects a large payload that contains a recovery code.

@@ -143,8 +143,10 @@ const UNSUPPORTED: &[Signature] = &[
     (0, b"\x12\0\x0a"),
 ];
 
-const SONGS: &[Signature] =
-    &[(0, b"ID3"), (0, b"fLaC"), (0, b"OggS"), (8, b"WAVE"), (8, b"AIF"), (0, super::songs::ASF)];
+/// The beginning of a Windows Media file.
+pub(super) const ASF: &[u8] = b"\x30\x26\xb2\x75\x8e\x66\xcf\x11";
+
+const SONGS: &[Signature] = &[(0, b"ID3"), (0, b"fLaC"), (0, b"OggS"), (8, b"WAVE"), (8, b"AIF"), (0, ASF)];
 
 /// The endings of the names of pictures and videos.
 const EXTENSIONS: &str = "264 265 3fr 3g2 3gp amv apng ari arw asf avi avif bay bmp bpg braw cin cr2 cr3 crw dav dcm \

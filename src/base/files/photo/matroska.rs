@@ -17,36 +17,37 @@ use super::{
 /// Maximum number of tracks. It bounds the work, and a film in many languages has fewer.
 const MAX_TRACKS: usize = 64;
 
-const HEADER: usize = 0x1a45_dfa3;
-const SEGMENT: usize = 0x1853_8067;
-const VOID: usize = 0xec;
-const CHECKSUM: usize = 0xbf;
-const TRACKS: usize = 0x1654_ae6b;
-const TRACK: usize = 0xae;
-const TRACK_NUMBER: usize = 0xd7;
-const TRACK_TYPE: usize = 0x83;
-const TRACK_NAME: usize = 0x536e;
-const CODEC_ID: usize = 0x86;
-const CODEC_CONFIGURATION: usize = 0x63a2;
-const COMPRESSION: usize = 0x6d80;
-const CLUSTER: usize = 0x1f43_b675;
-const SIMPLE_BLOCK: usize = 0xa3;
-const BLOCK: usize = 0xa1;
-const ADDITION_TYPE: usize = 0xee;
-const TAG: usize = 0x67c8;
-const TAG_NAME: usize = 0x45a3;
-const EDITION: usize = 0x45b9;
-const ATTACHED_FILE: usize = 0x61a7;
-const FILE_DATA: usize = 0x465c;
+// The IDs of elements.
+const HEADER: u32 = 0x1a45_dfa3;
+const SEGMENT: u32 = 0x1853_8067;
+const VOID: u32 = 0xec;
+const CHECKSUM: u32 = 0xbf;
+const TRACKS: u32 = 0x1654_ae6b;
+const TRACK: u32 = 0xae;
+const TRACK_NUMBER: u32 = 0xd7;
+const TRACK_TYPE: u32 = 0x83;
+const TRACK_NAME: u32 = 0x536e;
+const CODEC_ID: u32 = 0x86;
+const CODEC_CONFIGURATION: u32 = 0x63a2;
+const COMPRESSION: u32 = 0x6d80;
+const CLUSTER: u32 = 0x1f43_b675;
+const SIMPLE_BLOCK: u32 = 0xa3;
+const BLOCK: u32 = 0xa1;
+const ADDITION_TYPE: u32 = 0xee;
+const TAG: u32 = 0x67c8;
+const TAG_NAME: u32 = 0x45a3;
+const EDITION: u32 = 0x45b9;
+const ATTACHED_FILE: u32 = 0x61a7;
+const FILE_DATA: u32 = 0x465c;
 
 /// The needed elements that consist of others: those for the information, the tracks, the frames and their
 /// additions, the tags, the chapters and the attachments.
-const CONTAINERS: [usize; 11] =
+const CONTAINERS: [u32; 11] =
     [0x1549_a966, TRACKS, TRACK, CLUSTER, 0xa0, 0x75a1, 0xa6, 0x1254_c367, 0x7373, 0x1043_a770, 0x1941_a469];
 
 /// The needed elements that stay as they are.
 #[rustfmt::skip]
-const NEEDED: &[usize] = &[
+const NEEDED: &[u32] = &[
     // The two indexes, and the segment's ID, time scale, duration, title and writers.
     0x114d_9b74, 0x1c53_bb6b, 0x73a4, 0x2a_d7b1, 0x4489, 0x7ba9, 0x4d80, 0x5741,
     // A track's ID, flags, timing and language, and the format of its pictures or sound.
@@ -60,7 +61,7 @@ const NEEDED: &[usize] = &[
 
 /// The position of an element in the file.
 struct Element {
-    id: usize,
+    id: u32,
     start: usize,
     /// If the size is open, this reaches to the end of the file.
     content: Range<usize>,
@@ -199,14 +200,14 @@ fn erase(bytes: &mut [u8], element: &Element) {
 }
 
 /// Returns the content of the first element with an ID within `range`.
-fn child(bytes: &[u8], range: Range<usize>, id: usize) -> Option<Range<usize>> {
+fn child(bytes: &[u8], range: Range<usize>, id: u32) -> Option<Range<usize>> {
     let mut rest = Cursor::new(range);
     Some(std::iter::from_fn(|| next_element(bytes, &mut rest)).find(|element| element.id == id)?.content)
 }
 
 fn next_element(bytes: &[u8], rest: &mut Cursor) -> Option<Element> {
     let start = rest.position();
-    let id = rest.big(bytes, width_at(bytes, start).filter(|width| *width <= 4)?)?;
+    let id = rest.big(bytes, width_at(bytes, start).filter(|width| *width <= 4)?)? as u32;
     let size = read_size(bytes, rest)?;
     let content = rest.skip(size.unwrap_or(rest.rest().len()))?;
     Some(Element { id, start, content, is_open: size.is_none() })

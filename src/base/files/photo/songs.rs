@@ -4,10 +4,12 @@ use std::ops::Range;
 
 use data_encoding::BASE64;
 
-use super::{clean_embedded, cursor::Cursor, exif, find_word, format::Format};
-
-/// The beginning of a Windows Media file.
-pub(super) const ASF: &[u8] = b"\x30\x26\xb2\x75\x8e\x66\xcf\x11";
+use super::{
+    clean_embedded,
+    cursor::Cursor,
+    exif, find_word,
+    format::{ASF, Format},
+};
 
 /// Maximum size of Vorbis comments, which are copied to be read. It admits a cover of 1.5 MB.
 const MAX_COMMENT_BYTES: usize = 2 * 1024 * 1024;
