@@ -25,6 +25,7 @@ pub(crate) mod ports;
 pub(crate) mod proxy;
 pub(crate) mod pulse;
 pub(crate) mod relay_services;
+pub(crate) mod removed;
 pub(crate) mod rendezvous;
 pub(crate) mod requests;
 pub(crate) mod room_members;

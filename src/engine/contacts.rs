@@ -66,7 +66,7 @@ pub(crate) struct Paired {
     earliest_address_save: Option<Instant>,
     /// When a permission expires, or the time that it has left must be written.
     expiry_review_due: Option<Instant>,
-    /// Removed contacts, and when to close the connections to each, the earliest first.
+    /// Peers whose access has changed, and when to close the connections to each, the earliest first.
     pending_disconnects: Vec<(PeerId, Instant)>,
     /// The permissions that were revoked while the file could not be read. They are revoked again when it is
     /// loaded. An empty list stands for all permissions of the grantee.
@@ -209,8 +209,14 @@ impl Paired {
     pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
         logs::access(format_args!("the contact {} is removed", self.list.label(&Grantee::Peer(peer))));
         self.remove_from_list(&peer);
-        self.pending_disconnects.push((peer, now + DISCONNECT_DELAY));
+        self.disconnect_soon(peer, now);
         self.withdraw(&Grantee::Peer(peer), &[]);
+    }
+
+    /// Has [`Self::poll`] return a peer after [`DISCONNECT_DELAY`].
+    pub(crate) fn disconnect_soon(&mut self, peer: PeerId, now: Instant) {
+        self.pending_disconnects.retain(|(other, _)| *other != peer);
+        self.pending_disconnects.push((peer, now + DISCONNECT_DELAY));
     }
 
     /// Grants all of the permissions, or none if there would be too many.
@@ -399,7 +405,7 @@ impl Paired {
         [self.address_save_due, expiry_due, disconnect_due].into_iter().flatten().min()
     }
 
-    /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
+    /// Writes new addresses if that is due. Returns a peer whose connections should be closed now.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<PeerId> {
         if self.address_save_due.is_some_and(|due| due <= now) {
             self.earliest_address_save = Some(now + ADDRESS_SAVE_INTERVAL);

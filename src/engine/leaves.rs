@@ -205,6 +205,7 @@ impl Leaves {
     fn on_call(&mut self, call: Call, rooms: &mut Rooms) -> Option<PeerId> {
         let peer = call.caller.peer;
         let answer = match self.leaf.hub() {
+            _ if rooms.membership().is_shut_out(&peer) => Err(registry::AdmissionError::Removed.to_string()),
             Some((hub, _)) if *hub == peer => Err("two nodes cannot be each other's leaves".into()),
             _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links).map_err(|e| e.to_string()),
         };
@@ -280,7 +281,8 @@ impl Leaves {
         self.links.poll(&mut rooms.bridge()?, now);
         self.leaf.poll(rooms, &self.links, now);
         let hub = self.leaf.hub().map(|(hub, _)| *hub);
-        let hub_to_call = hub.filter(|hub| !self.links.has(hub) && is_connected(hub));
+        let hub_to_call = hub
+            .filter(|hub| !self.links.has(hub) && is_connected(hub) && !rooms.membership().is_shut_out(hub));
         self.needs_link = hub_to_call.is_some();
         let hub = hub_to_call?;
         let greeting = self.pumps.add_payload_state(self.leaf.call(rooms, &mut self.links, now)?);

@@ -444,6 +444,10 @@ impl Node {
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         let (pairings, _, mut cx) = self.split();
         pairings.poll(now, &mut cx);
+        // A pairing needs its connection until both ends have confirmed it.
+        if features::ROOMS.is_built && !pairings.protocol().is_some_and(|pairing| pairing.is_confirming()) {
+            self.contacts.reconnect_returned(now);
+        }
         self.poll_relayed_contacts();
         self.connections.is_strained =
             self.timer.is_starved(now) || self.rooms.get().is_some_and(|rooms| rooms.is_strained());

@@ -233,6 +233,11 @@ impl Pairing {
         self.protocol.offer(self.open.iter().any(OpenPairing::is_host));
     }
 
+    /// Whether the ends of some pairing have met, and have yet to confirm it.
+    pub(crate) fn is_confirming(&self) -> bool {
+        self.open.iter().any(OpenPairing::has_met)
+    }
+
     /// Whether this node is the guest of some pairing, so that [`Self::add_possible_host`] has an effect.
     pub(crate) fn is_seeking(&self) -> bool {
         !self.open.iter().all(OpenPairing::is_host)

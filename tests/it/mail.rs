@@ -187,6 +187,39 @@ fn a_mailbox_hands_over_what_it_cannot_read_when_the_sender_is_gone() {
     until_problem(&mut Node::start("cy", &["--mailbox", &pi.addr]), "--mailbox-for");
 }
 
+#[test]
+fn a_removed_device_cannot_write_through_a_mailbox() {
+    let [key, pi, lost, member] = [(); 4].map(|()| Keypair::generate_ed25519());
+    let mailbox = format!("/ip4/127.0.0.1/tcp/1/p2p/{}", pi.public().to_peer_id());
+    let dir = Dir::new();
+    let identity = dir.file("key", key.to_protobuf_encoding().expect("a key"), 0o600);
+    let mut bob = Node::start("bob", &["--identity", &identity, "--mailbox", &mailbox]);
+    bob.done("remove", &[("peerId", &lost.public().to_peer_id().to_string())]);
+    let mut eve = Eve(pi.clone(), smol::block_on(Silent::dial_as(&pi, &bob.addr)));
+    // In the lobby, anybody may be a member.
+    for (author, text) in [(lost, "of a thief"), (member, "of a member")] {
+        eve.0 = author;
+        let letter = eve.letter(&bob.peer, text).message;
+        let card = Card::new(&key, &mailbox.parse().expect("an address")).expect("a card");
+        let request = card.deposit(&pi, &key.public().to_peer_id(), &letter).expect("sealed");
+        assert_eq!(eve.ask(&request), Some(Verdict::Taken));
+    }
+    assert_eq!(next_text(&mut bob), "of a member");
+}
+
+#[test]
+fn a_mailbox_takes_nothing_for_a_device_that_it_has_removed() {
+    let bob = Keypair::generate_secp256k1();
+    let owner = bob.public().to_peer_id();
+    let mut pi = Node::start("pi", &["--mailbox-for", &owner.to_string()]);
+    let card = Card::new(&bob, &pi.addr.parse().expect("an address")).expect("a card");
+    let mut eve = Eve::stranger(&pi);
+    let deposit = card.deposit(&eve.0, &owner, b"sealed").expect("sealed");
+    assert_eq!(eve.ask(&deposit), Some(Verdict::Taken));
+    pi.done("remove", &[("peerId", &owner.to_string())]);
+    assert_eq!(eve.ask(&deposit), Some(Verdict::Refused));
+}
+
 #[cfg(feature = "dns")]
 #[test]
 fn a_sender_reaches_a_mailbox_that_its_owner_knows_by_name() {
@@ -296,6 +329,9 @@ fn removing_a_stranger_frees_its_part_of_the_outbox() {
     assert!(refusal.text("message").contains("'warren remove'"), "{refusal:?}");
     let answer = ada.ask("remove", &[("peerId", &bob.peer)]);
     assert!(format!("{answer:?}").contains("dropped 3 undelivered direct messages"), "{answer:?}");
+    let refusal = ada.ask("direct", &[("nick", &bob.peer), ("text", &long)]);
+    assert!(refusal.text("message").contains("was removed"), "{refusal:?}");
+    ada.done("allow", &[("peer", &bob.peer), ("rights", "9")]);
     write(&mut ada, &bob.peer, &long);
 }
 

@@ -5,6 +5,7 @@ mod lost;
 mod operators;
 mod removal;
 mod rights;
+mod shut_out;
 
 use std::{fs::File, sync::Arc};
 

@@ -57,6 +57,23 @@ fn members_reserve_by_themselves_and_strangers_get_nothing() {
 }
 
 #[test]
+fn a_member_that_is_no_owner_stops_relaying_for_a_device_that_it_removes() {
+    let mut ada = Node::start("ada", &[]);
+    let invitation = ada.invitation("family");
+    let (mut pi, _) = host(true, &["--room", &invitation]);
+    let [mut laptop, mut desk] =
+        ["laptop", "desk"].map(|name| Node::beside(&pi, name, &["--room", &invitation, "--relay", &pi.addr]));
+    for member in [&mut laptop, &mut desk] {
+        until("a reservation", || relays(member).contains(&pi.peer).then_some(()));
+    }
+    assert_eq!(pi.ask("remove", &[("peerId", &laptop.peer)]).texts("shutOut"), [laptop.peer.clone()]);
+    pi.event_of("peer_disconnected", &laptop.peer);
+    until("a new connection", || pi.peers().contains(&laptop.peer).then_some(()));
+    is_refused(&pi, &mut desk, &laptop);
+    is_refused(&pi, &mut laptop, &desk);
+}
+
+#[test]
 fn relaying_for_members_cannot_be_both_on_and_off() {
     let ended = finish(&Dir::new(), &["run", "--check", "--relay-members", "--no-relaying"]);
     assert_eq!(ended.code, Some(2), "{ended:?}");

@@ -143,7 +143,6 @@ pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
     if !removal.ended_permissions.is_empty() {
         notes.push(format!("these permissions have ended: {}", removal.ended_permissions.join(", ")));
     }
-    notes.extend(services_note(&removal.services));
     for (count, verb, noun) in [
         (removal.connections, "closed", "open connection"),
         (removal.transfers, "cancelled", "file transfer"),
@@ -153,6 +152,15 @@ pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
         if count > 0 {
             notes.push(format!("{verb} {count} {noun}{}", if count == 1 { "" } else { "s" }));
         }
+    }
+    let until = if removal.is_temporary { "the node stops, or " } else { "" };
+    for peer in &removal.shut_out {
+        notes.push(format!(
+            "it gets nothing from this node until {until}you pair with it, invite it, or run 'warren allow {peer} PERMISSION'"
+        ));
+    }
+    if !removal.shut_out.is_empty() && !removal.read_rooms.is_empty() {
+        notes.push("its new messages in rooms are not shown here".into());
     }
     // The message of a failure names what remains.
     if removal.failure.is_none() {

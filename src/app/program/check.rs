@@ -109,6 +109,7 @@ impl Findings {
             "paired-rooms",
             "private-rooms.names",
             "remembered",
+            "removed",
             "runs",
             "mqtt-sessions",
         ];

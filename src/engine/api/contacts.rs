@@ -40,6 +40,8 @@ pub(crate) struct Holder {
     /// through this node instead of being a member.
     pub(crate) leaf: Option<String>,
     pub(crate) is_connected: bool,
+    /// Whether `warren remove` has shut the holder out, so that none of its permissions applies.
+    pub(crate) is_removed: bool,
     /// The stored permissions that currently apply.
     pub(crate) permissions: Vec<String>,
     /// The stored permissions that are tied to the holder's roster name, whether they currently apply or not.

@@ -125,8 +125,9 @@ pub(crate) enum Refusal {
     /// The node cannot take part in a room in the way that the command needs. The text says why.
     #[error("{0}")]
     NotAdmitted(String),
-    #[error("only an owner of '{0}' can do that")]
-    NotOwner(Room),
+    /// The command needs an owner of a room. The text names the room.
+    #[error("{0}")]
+    NotOwner(String),
     /// A remote client may not invite to this room or join it, because its members have permissions at this
     /// node.
     #[error(

@@ -229,8 +229,10 @@ pub(crate) struct Removal {
     /// The names of the removed contacts.
     pub(crate) contacts: Vec<Nick>,
     pub(crate) ended_permissions: Vec<String>,
-    /// The services of running clients that had named one of the devices.
-    pub(crate) services: Vec<String>,
+    /// The devices that get nothing from this node any more.
+    pub(crate) shut_out: Vec<PeerId>,
+    /// Whether the node has no state files, and so forgets the removal when it stops.
+    pub(crate) is_temporary: bool,
     /// The number of closed connections that the devices had opened to ports and services.
     pub(crate) connections: usize,
     /// The number of cancelled file transfers.
@@ -243,6 +245,8 @@ pub(crate) struct Removal {
     pub(crate) holders: Vec<Holder>,
     /// The private rooms that still have one of the devices.
     pub(crate) other_rooms: Vec<OtherRoom>,
+    /// The joined ones among those rooms, each with the owners that can remove the devices.
+    pub(crate) read_rooms: Vec<(Room, Vec<Device>)>,
     /// Why the removal is incomplete.
     pub(crate) failure: Option<Refusal>,
 }
@@ -255,13 +259,15 @@ impl Removal {
             rooms: Vec::new(),
             contacts: Vec::new(),
             ended_permissions: Vec::new(),
-            services: Vec::new(),
+            shut_out: Vec::new(),
+            is_temporary: false,
             connections: 0,
             transfers: 0,
             forwards: 0,
             direct_messages: 0,
             holders: Vec::new(),
             other_rooms: Vec::new(),
+            read_rooms: Vec::new(),
             failure: None,
         }
     }
@@ -273,15 +279,6 @@ impl Removal {
                 self.ended_permissions.push(permission);
             }
         }
-    }
-
-    pub(crate) fn has_ended_anything(&self) -> bool {
-        self.rooms.len()
-            + self.contacts.len()
-            + self.ended_permissions.len()
-            + self.services.len()
-            + self.transfers
-            > 0
     }
 }
 

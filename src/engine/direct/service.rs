@@ -39,6 +39,7 @@ use crate::{
         directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
         peering::Connections,
+        removed,
         rooms::{
             Rooms,
             envelope::{self, Body, Envelope},
@@ -363,7 +364,7 @@ impl Mail {
         count
     }
 
-    /// Sends a text to a peer, or to each of a person's devices that is not muted or denied, and adds the
+    /// Sends a text to a peer, or to each of a person's devices that is not muted, denied or removed, and adds the
     /// direct messages to `sent`. A failure for one device does not stop the others.
     fn send_to_all(
         &mut self,
@@ -381,12 +382,15 @@ impl Mail {
         }
         let peers = Directory::new(rooms, leaves, seen).recipients(name)?;
         let mut result = Ok(());
-        let is_any_unmuted = peers.iter().any(|peer| !rooms.membership().moderation().is_silenced(peer));
+        let is_skipped = |peer: &PeerId, rooms: &Rooms| {
+            rooms.membership().moderation().is_silenced(peer) || rooms.membership().is_shut_out(peer)
+        };
+        let has_recipient = peers.iter().any(|peer| !is_skipped(peer, rooms));
         for to in peers {
             match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
                 // A silenced device is skipped without an error, unless all devices are silenced.
-                Err(_) if is_any_unmuted && rooms.membership().moderation().is_silenced(&to) => {}
+                Err(_) if has_recipient && is_skipped(&to, rooms) => {}
                 Err(refusal) => result = Err(refusal),
             }
         }
@@ -416,6 +420,9 @@ impl Mail {
         }
         if rooms.membership().moderation().is_silenced(&to) {
             return Err(refusal("it is muted or denied, and could not answer"));
+        }
+        if rooms.membership().is_shut_out(&to) {
+            return Err(refusal(removed::REFUSAL));
         }
         let invalid = || refusal("it is not the peer ID of a key");
         let data = wire::sign_with_header(

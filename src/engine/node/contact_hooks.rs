@@ -12,6 +12,7 @@ use crate::{
     engine::{
         api::{Holder, Refusal},
         contacts::Paired,
+        removed::RemovedDevices,
         room_members::RoomMembers,
         settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
     },
@@ -62,6 +63,9 @@ pub(super) trait ContactHooks {
 
     /// Applies the names of the contacts, and the rules for files.
     fn set_contacts(&mut self, _: &ContactList, _: &[FileRule]) {}
+
+    /// Applies the list of removed devices to what arrives through other nodes.
+    fn set_removed(&mut self, _: &RemovedDevices) {}
 
     /// Applies the settings for whose messages this node accepts.
     fn configure_authors(&mut self, _: &Config) {}

@@ -5,13 +5,17 @@
 //! the result to the subsystems that enforce them.
 
 mod overlap;
+mod shutting_out;
 
 use std::time::{Duration, Instant, SystemTime};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
 
-use self::overlap::{is_narrower, overlap};
+use self::{
+    overlap::{is_narrower, overlap},
+    shutting_out::ShutOut,
+};
 use super::{behaviour::Behaviour, contact_hooks::ContactHooks, settings};
 use crate::{
     base::{
@@ -26,7 +30,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored,
+            Answer, ContactCommand, HAS_REMOVAL, Holder, Refusal, reply, reply_when_stored,
             roster::{LeafAccess, Removal},
         },
         contacts::Paired,
@@ -46,6 +50,7 @@ use crate::{
 /// The contacts and the stored permissions. Every change to them goes through this type.
 pub(super) struct Contacts {
     paired: Paired,
+    shut_out: ShutOut,
     /// The hub of a room that this node, a leaf, is not in at present. Its permissions are suspended.
     absent_hub: Option<PeerId>,
     /// The running time, by which permissions expire.
@@ -89,7 +94,14 @@ impl Context<'_> {
 impl Contacts {
     pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let steady = SteadyClock::new(0, Instant::now());
-        Contacts { paired: Paired::open(kept, faults), absent_hub: None, steady, ntp: Ntp::default() }
+        let shut_out = ShutOut::open(kept, faults);
+        Contacts {
+            paired: Paired::open(kept, faults),
+            shut_out,
+            absent_hub: None,
+            steady,
+            ntp: Ntp::default(),
+        }
     }
 
     /// Counts the time for which the machine has slept.
@@ -119,11 +131,18 @@ impl Contacts {
             self.paired.review_names(&|naming| cx.rooms.members().validity(naming));
             self.review_expiries(cx, Instant::now());
         }
-        self.apply(cx);
+        if HAS_REMOVAL {
+            self.apply_removed(cx);
+        } else {
+            self.apply(cx);
+        }
     }
 
     /// Puts the file to use if it could not be read at the start, and has just become readable.
     pub(super) fn take_recovered(&mut self, cx: &mut Context<'_>) {
+        if HAS_REMOVAL {
+            self.take_recovered_removals(cx);
+        }
         if features::PAIRING.is_built && self.paired.take_recovered() {
             self.begin(cx);
         }
@@ -135,7 +154,7 @@ impl Contacts {
 
     /// Applies the changes since the last call, and disconnects a removed contact when that is due.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, now: Instant) {
-        if !features::PAIRING.is_built {
+        if !HAS_REMOVAL {
             return;
         }
         self.review_expiries(cx, now);
@@ -152,10 +171,11 @@ impl Contacts {
         }
     }
 
-    /// Waits until the file is written.
+    /// Waits until the files are written.
     pub(super) async fn flush(&mut self) {
         features::run_if(|| features::PAIRING.is_built, self.paired.end(self.steady.at(Instant::now())))
             .await;
+        features::run_if(|| HAS_REMOVAL, self.removed_file().flush()).await;
     }
 
     /// Revokes the permissions that have expired.
@@ -182,7 +202,7 @@ impl Contacts {
         self.paired.add(name, peer, secret)
     }
 
-    /// Grants permissions to a peer, and returns all that the peer may use afterwards.
+    /// Grants permissions to a peer that has paired, and returns all that the peer may use afterwards.
     pub(super) fn grant(
         &mut self,
         peer: PeerId,
@@ -190,6 +210,7 @@ impl Contacts {
         cx: &mut Context<'_>,
     ) -> Result<Holder, Refusal> {
         self.paired.grant_all(&Grantee::Peer(peer), permissions)?;
+        self.let_in(peer, cx);
         self.apply(cx);
         Ok(self.holder(Grantee::Peer(peer), cx))
     }
@@ -224,9 +245,15 @@ impl Contacts {
         cx.cut_off(peer);
     }
 
-    /// Ends all that a peer has here apart from rooms and configured rules, and adds it to `removal`.
-    pub(super) fn end_access(&mut self, peer: PeerId, removal: &mut Removal, cx: &mut Context<'_>) {
-        let Holder { name, mut configured, .. } = self.holder(Grantee::Peer(peer), cx);
+    /// Shuts a peer out as of `time`, deletes what this node has stored for it, and adds that to `removal`.
+    pub(super) fn end_access(
+        &mut self,
+        peer: PeerId,
+        time: Timestamp,
+        removal: &mut Removal,
+        cx: &mut Context<'_>,
+    ) {
+        let Holder { name, configured, .. } = self.holder(Grantee::Peer(peer), cx);
         removal.connections += cx.tunnels.get().map_or(0, |tunnels| tunnels.connection_count(&peer));
         removal.transfers += cx.rooms.transfer_count(&peer);
         let mut access = LeafAccess::default();
@@ -236,15 +263,18 @@ impl Contacts {
             self.remove(peer, cx);
             removal.contacts.push(name);
         }
-        // A configured rule that names the contact has ended with that contact.
-        let remaining = configured_permissions(cx.config, &Grantee::Peer(peer));
-        configured.retain(|permission| !remaining.contains(permission));
-        removal.add_ended_permissions([access.revoked, configured].concat());
-        removal.services.append(&mut access.services);
+        removal.add_ended_permissions(access.revoked);
+        if self.shut_out(peer, time, cx) {
+            removal.shut_out.push(peer);
+            removal.add_ended_permissions(configured);
+        }
     }
 
     /// Describes a device that is still a contact, or still has permissions.
     pub(super) fn remaining_access(&self, peer: PeerId, cx: &Context<'_>) -> Option<Holder> {
+        if self.removed().has(&peer) {
+            return None;
+        }
         let mut holder = self.holder(Grantee::Peer(peer), cx);
         for (list, permission) in [(&cx.config.allow, "connections"), (&cx.config.mail.owners, "mailbox")] {
             if list.contains(&peer) {
@@ -412,6 +442,9 @@ impl Contacts {
         }
         let expiry = duration.map(|duration| Expiry::after(duration, self.read_clocks(cx, Instant::now())));
         self.paired.grant_while_named(&grantee, permissions, &namings, expiry)?;
+        if let Grantee::Peer(peer) = grantee {
+            self.let_in(peer, cx);
+        }
         self.review_named_permissions(cx);
         Ok(grantee)
     }
@@ -577,6 +610,7 @@ impl Contacts {
             device: None,
             leaf: None,
             is_connected: false,
+            is_removed: false,
             permissions: Vec::new(),
             by_name: Vec::new(),
             expiring: Vec::new(),
@@ -602,6 +636,7 @@ impl Contacts {
         cx.rooms.describe(&mut holder);
         if let Grantee::Peer(peer) = &grantee {
             holder.name = list.name_of(peer);
+            holder.is_removed = self.removed().has(peer);
             holder.is_connected = cx.connections.table.has(peer);
         }
         holder

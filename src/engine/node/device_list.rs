@@ -222,7 +222,8 @@ fn describe_access(
     let mut all = Vec::<PeerAccess>::new();
     for peer in peers {
         let contact = contacts.get(&peer).map(|contact| contact.name.clone());
-        let here = permissions_of(&peer, &grantees, members(&cx.rooms));
+        let is_removed = cx.node.contacts.removed().has(&peer);
+        let here = if is_removed { Vec::new() } else { permissions_of(&peer, &grantees, members(&cx.rooms)) };
         let there = replies.iter().find(|(other, _)| *other == peer).map(|(_, list)| list.clone());
         let has_any = !here.is_empty() || there.as_ref().is_some_and(|list| !list.is_empty());
         if (contact.is_some() || has_any) && all.iter().all(|other| other.peer != peer) {

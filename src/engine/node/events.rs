@@ -159,6 +159,11 @@ impl Node {
     }
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
+        if let Some(mesh) = self.swarm.behaviour_mut().mesh_mut()
+            && self.contacts.removed().has(&peer)
+        {
+            mesh.shut_out(&peer, id, now);
+        }
         self.with_rooms(|rooms, node| rooms.on_established(peer, node));
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {

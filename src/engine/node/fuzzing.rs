@@ -12,24 +12,32 @@ use crate::{
     base::model::limits,
     engine::{
         api::devices::Granted,
+        removed::RemovedDevices,
         settings::{Kept, contacts::ContactList},
     },
     net::fuzzing::{round_trip, texts, with_file},
 };
 
-/// Parses the input as a file of contacts, and checks the round trip. Returns whether the input was valid.
+/// Parses the input as the files `contacts` and `removed`, and checks the round trips. Returns whether either
+/// accepted it.
 pub(crate) fn contacts(input: &[u8]) -> bool {
-    round_trip(input, &|bytes| Some(ContactList::parse(bytes).0.text().into()))
-        && !ContactList::parse(input).1
+    let has_removed = round_trip(input, &|bytes| Some(RemovedDevices::parse(bytes).0.text().into()))
+        && !RemovedDevices::parse(input).1;
+    let has_contacts = round_trip(input, &|bytes| Some(ContactList::parse(bytes).0.text().into()))
+        && !ContactList::parse(input).1;
+    has_removed || has_contacts
 }
 
 /// Returns the seed inputs for [`contacts`].
 pub(crate) fn contact_files() -> Vec<Vec<u8>> {
     let contact = format!("contact pi PEER {} /ip4/192.0.2.1/tcp/1", "A".repeat(43));
-    texts(&[&format!(
-        "warren contacts 1\n{contact}\nformer nas PEER\nallow 53/udp PEER\nallow files room family\n\
+    texts(&[
+        &format!(
+            "warren contacts 1\n{contact}\nformer nas PEER\nallow 53/udp PEER\nallow files room family\n\
          until 0 0 allow 22 PEER\n"
-    )])
+        ),
+        "warren removed 1\ndevice PEER 1800000000000\ninvitation 7\n",
+    ])
 }
 
 /// Parses the input as the files `remembered` and `paired-rooms`. Returns whether either accepted it.

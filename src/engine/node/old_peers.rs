@@ -46,19 +46,18 @@ fn old_release(agent: &str) -> Option<Release> {
     Release::of_version(agent.strip_prefix(AGENT)?).filter(|release| *release < Release::PREVIOUS)
 }
 
+/// Whether a stream protocol only finds peers and keeps connections to them, as those of libp2p do.
+pub(super) fn is_for_connecting(protocol: &StreamProtocol) -> bool {
+    let Some(path) = protocol.as_ref().strip_prefix("/warren/") else { return true };
+    matches!(path.split('/').next(), Some("kad" | "punch" | "witness" | "throttled" | "same-key"))
+}
+
 /// Whether an old peer may still use a stream protocol.
 fn is_open_to_old_peers(protocol: &StreamProtocol) -> bool {
-    // The protocols of libp2p do not depend on warren's release.
-    let Some(path) = protocol.as_ref().strip_prefix("/warren/") else { return true };
-    match path.split('/').next() {
-        // These find the peer, and keep a connection to it.
-        Some("kad" | "punch" | "witness" | "throttled" | "same-key") => true,
-        // These carry the login for an upgrade. Only its link keeps a leaf connected to its hub.
-        Some("tunnel" | "permissions" | "leaf") => true,
-        // Without notices, a removed device would keep its access to the old node, or to this one.
-        Some("notice") => true,
-        _ => false,
-    }
+    // The first three carry the login for an upgrade, and only its link keeps a leaf connected to its hub. Without
+    // notices, a removed device would keep its access to the old node, or to this one.
+    let open = ["/warren/tunnel/", "/warren/permissions/", "/warren/leaf/", "/warren/notice/"];
+    is_for_connecting(protocol) || open.iter().any(|start| protocol.as_ref().starts_with(start))
 }
 
 impl Node {

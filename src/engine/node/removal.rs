@@ -1,9 +1,9 @@
 //! Carries out `warren remove NAME` without a room, which shuts a lost device out of this node.
 //!
-//! For a local client, the command ends all that the device has here. For the page and for operators, it only
-//! removes the device from rooms.
+//! The command ends all that the device has here. For operators, and for a page that may not grant permissions, it
+//! only removes the device from rooms. It fails while the device can read a private room that this node is in.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
 
 use libp2p::PeerId;
 
@@ -14,14 +14,14 @@ use super::{
 use crate::{
     base::{
         features::{self, Optional},
-        model::{PeerName, Room},
+        model::{PeerName, Room, Timestamp},
     },
     engine::{
         api::{
             Answer, HAS_REMOVAL, Refusal, after_writes, reply,
             roster::{Removal, RemoveOptions},
         },
-        settings::{Grantee, contacts::Grant},
+        removed::REMOVED_DEVICES,
     },
 };
 
@@ -37,7 +37,8 @@ impl Node {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));
         }
         let removal = Arc::new(self.run_removal(name, options, client.origin)?);
-        let mut writes = vec![self.contacts.stored().file().written()];
+        let mut writes =
+            vec![self.contacts.stored().file().written(), self.contacts.removed_file().written()];
         self.rooms.with(|rooms| writes.append(&mut rooms.removal_writes(&removal)));
         let answer = Answer::Removal(Optional::new(|| removal.clone()));
         let reports_failure = true;
@@ -77,10 +78,15 @@ impl Node {
         if options.keeps_invitation && leaves.is_empty() {
             return Err(no_leaf(name));
         }
-        if origin == Origin::Local {
+        if origin != Origin::Remote {
+            let time = self
+                .rooms
+                .get()
+                .map_or_else(|| Timestamp::from_wall(SystemTime::now()), |rooms| rooms.latest_time());
             for peer in &peers {
-                self.with_contacts(|contacts, cx| contacts.end_access(*peer, &mut removal, cx));
+                self.with_contacts(|contacts, cx| contacts.end_access(*peer, time, &mut removal, cx));
             }
+            removal.is_temporary = !self.contacts.removed_file().is_on_disk();
         }
         let refusals = self.with_rooms(|rooms, node| {
             rooms.remove_from_all(&peers, leaves, options, origin, &mut removal, node)
@@ -100,64 +106,25 @@ impl Node {
         for peer in peers {
             removal.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(*peer, cx)));
         }
-        let mut reasons =
-            if origin == Origin::Local { self.remaining_permissions(peers, &removal) } else { Vec::new() };
-        if !removal.has_ended_anything() && reasons.is_empty() {
-            // A local client may repeat a removal, for example after it has fixed the configuration.
-            let is_repeated = origin == Origin::Local && peers.iter().any(|peer| self.was_removed(peer));
-            let has_dropped = removal.forwards + removal.direct_messages > 0;
-            let failure = match (refusals.first(), removal.other_rooms.first()) {
-                (Some((_, refusal)), _) => Some(refusal.clone()),
-                _ if is_repeated => None,
-                (None, Some(other)) => Some(Refusal::NotOwner(other.room.clone())),
-                (None, None) => (!has_dropped).then_some(Refusal::NotAMember(removal.peer)),
-            };
-            return match failure {
-                Some(refusal) if !has_dropped => Err(refusal),
-                // Even the answer to a failed removal has to list what it has dropped.
-                failure => Ok(Removal { failure, ..removal }),
-            };
+        let mut reasons = Vec::new();
+        if let Some(rooms) = self.rooms.get() {
+            if origin == Origin::Remote && removal.rooms.is_empty() {
+                let refusal = refusals.into_iter().next().map(|(_, refusal)| refusal);
+                return Err(refusal.unwrap_or_else(|| rooms.why_nothing_removed(peers, removal.peer)));
+            }
+            reasons = rooms.remaining_access(peers, &refusals, &mut removal);
         }
-        reasons.extend(refusals.iter().map(|(room, refusal)| format!("it is still in '{room}': {refusal}")));
+        if origin != Origin::Remote && removal.shut_out.len() < peers.len() {
+            reasons.push(format!(
+                "it is not shut out, since {REMOVED_DEVICES} devices are already; stop the node, and delete some from its \
+                 state file 'removed'"
+            ));
+        }
         if !reasons.is_empty() {
             removal.failure =
                 Some(Refusal::Contact(format!("the removal is incomplete: {}", reasons.join("; "))));
         }
         Ok(removal)
-    }
-
-    /// Describes each permission that no command at this node can end.
-    fn remaining_permissions(&self, peers: &[PeerId], removal: &Removal) -> Vec<String> {
-        let mut reasons = Vec::new();
-        for holder in removal.holders.iter().filter(|holder| !holder.configured.is_empty()) {
-            reasons.push(format!(
-                "{} keeps these permissions until you take them out of this node's options or configuration file: {}",
-                holder.grantee,
-                holder.configured.join(", ")
-            ));
-        }
-        match self.rooms.get() {
-            Some(rooms) => reasons.append(&mut rooms.remaining_permissions(peers, removal)),
-            // The device may be in a room of a larger build, whose permissions apply again after a change of build.
-            None => {
-                let grants = &self.contacts.stored().list().permissions;
-                if let Some(Grant { to, .. }) =
-                    grants.iter().find(|grant| matches!(grant.to, Grantee::Room(_)))
-                {
-                    reasons.push(format!(
-                        "this build cannot remove it from {to}, whose permissions a build with rooms gives again; \
-                         revoke them with \"warren allow --undo '{to}'\""
-                    ));
-                }
-            }
-        }
-        reasons
-    }
-
-    /// Whether a peer was removed from a room or from the contacts.
-    fn was_removed(&self, peer: &PeerId) -> bool {
-        self.rooms.get().is_some_and(|rooms| rooms.was_removed(peer))
-            || self.contacts.stored().list().former.iter().any(|(_, former)| former == peer)
     }
 }
 

@@ -137,6 +137,7 @@ impl Node {
             || self.swarm.behaviour().relay_client.reservations().is_named(&peer)
             || self.contacts.stored().list().get(&peer).is_some()
             || self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(&Grantee::Peer(peer)));
+        let is_exempt = is_exempt && !self.contacts.removed().has(&peer);
         self.swarm.behaviour_mut().set_exempt(peer, is_exempt);
         is_exempt
     }

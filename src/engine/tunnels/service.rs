@@ -33,10 +33,11 @@ use super::{
     session::{EXPIRED, REFUSAL},
 };
 use crate::{
-    base::{features, timeout::io_timeout},
+    base::{features, flat::FlatSet, timeout::io_timeout},
     engine::{
         api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
         limits::TUNNEL_PLACES,
+        removed,
         room_members::RoomMembers,
         settings::{
             ForwardRule, Grantee, Service, TunnelConfig,
@@ -66,6 +67,8 @@ pub(crate) struct Tunnels {
     ipv4_grants: Vec<(Service, Grantee)>,
     /// A peer whose permissions do not apply at present.
     suspended: Option<PeerId>,
+    /// The devices that `warren remove` has shut out. No channel leads to or from them.
+    removed: FlatSet<PeerId>,
     /// Whether `config` lets any peer run jobs.
     has_exec_grant: bool,
     streams: Streams,
@@ -143,6 +146,7 @@ impl Tunnels {
             config: config.clone(),
             ipv4_grants: Vec::new(),
             suspended: None,
+            removed: FlatSet::default(),
             has_exec_grant: false,
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, TUNNEL_REFUSALS, true),
@@ -174,6 +178,11 @@ impl Tunnels {
     /// Suspends all permissions of one peer, or of none, from the next review on.
     pub(crate) fn set_suspended(&mut self, peer: Option<PeerId>) {
         self.suspended = peer;
+    }
+
+    /// Sets the removed devices. Their tunnels to this node close at the next review.
+    pub(crate) fn set_removed(&mut self, peers: FlatSet<PeerId>) {
+        self.removed = peers;
     }
 
     pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
@@ -332,6 +341,14 @@ impl Tunnels {
     /// the tunnels hold too much memory, or if the channel cannot be passed to a tunnel.
     pub(crate) fn open(&mut self, open: OpenChannel<Duplex>, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
+        if self.removed.contains(&peer) {
+            if let Some(failure) = failure {
+                failure.on_refused(Reason::Denied);
+            }
+            // The frontend may have stopped waiting.
+            let _ = reply.try_send(Err(Refusal::Tunnel(removed::REFUSAL.into())));
+            return;
+        }
         let service = open.service.clone();
         let has_memory = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES;
         let endpoint =
@@ -423,7 +440,7 @@ impl Tunnels {
     /// Returns everything that a peer may use.
     fn permissions(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> Vec<Permission> {
         let mut permissions = Vec::new();
-        if features::LEAVES.is_built && self.suspended == Some(*peer) {
+        if self.removed.contains(peer) || (features::LEAVES.is_built && self.suspended == Some(*peer)) {
             return permissions;
         }
         for (service, _) in self.config.grants.iter().filter(|(_, grantee)| rooms.includes(grantee, peer)) {

@@ -176,7 +176,11 @@ fn removing_the_caller_ends_a_running_job() {
     let pi = dev.member("pi", &[]);
     assert_eq!(pi.run(&["allow", &dev.node.peer, "exec"]).code, Some(0));
     let (mut job, processes) = start_escaping_job(&dev, &[]);
-    assert_fails(&pi.run(&["remove", &dev.node.peer]), 0, &["have ended: exec", "open connection"]);
+    assert_fails(
+        &pi.run(&["remove", &dev.node.peer]),
+        1,
+        &["have ended: exec", "open connection", "still reads 'lab'"],
+    );
     assert_eq!(job.ends_within(PATIENCE), Some(125));
     until("the end of the job's processes", || processes.are_gone().then_some(()));
 }

@@ -10,7 +10,7 @@ use super::{operators::Remote, *};
 use crate::{home::is_echoed, pty::Pty};
 
 /// Makes `other` a contact of `node`.
-fn pair(node: &mut Node, other: &mut Node, name: &str) {
+pub(super) fn pair(node: &mut Node, other: &mut Node, name: &str) {
     other.done("connect", &[("addr", &node.addr)]);
     let opened = node.done("pair", &[("name", name)]);
     other.done("pair", &[("code", opened.text("code"))]);
@@ -71,7 +71,7 @@ fn a_member_that_is_also_a_contact_loses_everything() {
 }
 
 #[test]
-fn a_contact_in_no_room_is_removed_but_a_configured_rule_is_a_failure() {
+fn a_contact_in_no_room_is_removed_despite_the_rules_of_the_configuration() {
     let [stored, by_name, by_id] = [(); 3].map(|()| echo());
     let dir = Arc::new(Dir::new());
     let config = dir.file("config", "", 0o600);
@@ -84,32 +84,27 @@ fn a_contact_in_no_room_is_removed_but_a_configured_rule_is_a_failure() {
     output(&pi, "reload");
 
     let ended = run(&pi, "remove laptop");
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    for part in
-        ["the contact laptop", &format!("{stored}, {by_name}\n"), &format!("configuration file: {by_id}")]
-    {
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    for part in ["the contact laptop", &format!("{stored}, {by_name}, {by_id}\n")] {
         assert!(ended.stderr.contains(part), "{part}: {ended:?}");
     }
-    let again = pi.ask("remove", &[("nick", "laptop")]);
-    assert!(again.text("event") == "error" && again.has("hasRights"), "{again:?}");
-
-    dir.file("config", rule, 0o600);
+    assert!(!pi.done("remove", &[("nick", "laptop")]).has("hasRights"));
     output(&pi, "reload");
-    assert!(output(&pi, "remove laptop").starts_with("removed "));
     assert!([stored, by_name, by_id].iter().all(|port| !reaches(&laptop, &pi.peer, *port)));
 }
 
 #[test]
-fn a_member_that_is_no_owner_fails_while_the_room_gives_the_device_a_permission() {
+fn a_member_that_is_no_owner_fails_while_the_device_reads_the_room() {
     let [of_room, own] = [(); 2].map(|()| echo());
     let mut owner = Node::called("owner", &[]);
     let laptop = admit(&mut owner, "laptop", "--private --as ada");
     let mut pi = admit(&mut owner, "pi", "--as home");
-    assert_eq!(pi.ask("remove", &[("nick", "ada")]).text("error"), "not_owner");
+    assert_eq!(pi.ask("remove", &[("nick", "ada")]).text("error"), "contact");
     pi.done("allow", &[("peer", "room family"), ("rights", &of_room.to_string())]);
     output(&pi, &format!("allow {} {own}", laptop.peer));
     let ended = run(&pi, "remove ada");
-    assert!(ended.code == Some(1) && ended.stderr.contains("permissions of 'room family'"), "{ended:?}");
+    assert!(ended.code == Some(1) && ended.stderr.contains("still reads 'family'"), "{ended:?}");
+    assert!(ended.stderr.contains(&format!("have ended: {own}, {of_room}\n")), "{ended:?}");
     assert!(!output(&pi, "allow").contains(&own.to_string()));
 
     output(&owner, "remove ada");

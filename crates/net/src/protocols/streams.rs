@@ -113,9 +113,11 @@ struct Offered {
     exchanges: Exchanges,
     /// The open connections on which only some protocols may be used.
     restrictions: FlatMap<ConnectionId, Restriction>,
+    /// The peers that may use only some protocols, on any connection.
+    restricted_peers: Option<(FlatSet<PeerId>, Restriction)>,
 }
 
-/// Limits the protocols of one connection, in both directions.
+/// Limits the protocols of a connection or a peer, in both directions.
 ///
 /// To the peer, a refused stream looks like one for which this node is too busy. A refusal to negotiate would
 /// tell the peer that this node lacks the protocol, and so needs nothing from it.
@@ -139,8 +141,14 @@ impl Offered {
     }
 
     /// Returns the restriction that forbids a protocol on a connection, if there is one.
-    fn restriction(&self, connection: ConnectionId, name: &StreamProtocol) -> Option<&Restriction> {
-        self.restrictions.get(&connection).filter(|restriction| !(restriction.allows)(name))
+    fn restriction(&self, peer: &PeerId, id: ConnectionId, name: &StreamProtocol) -> Option<&Restriction> {
+        let of_connection = self.restrictions.get(&id).filter(|restriction| !(restriction.allows)(name));
+        self.restriction_of_peer(peer, name).or(of_connection)
+    }
+
+    fn restriction_of_peer(&self, peer: &PeerId, name: &StreamProtocol) -> Option<&Restriction> {
+        let (peers, restriction) = self.restricted_peers.as_ref()?;
+        (peers.contains(peer) && !(restriction.allows)(name)).then_some(restriction)
     }
 }
 
@@ -182,7 +190,14 @@ impl Control {
 
     /// The next inbound stream of an offered protocol.
     pub(super) fn accept(&self, name: &StreamProtocol) -> Option<(Caller, Stream)> {
-        self.offers.lock().find(name)?.waiting.pop()
+        let mut offers = self.offers.lock();
+        loop {
+            let (caller, stream) = offers.find(name)?.waiting.pop()?;
+            // The peer may have been restricted while its stream waited.
+            if offers.restriction_of_peer(&caller.peer, name).is_none() {
+                return Some((caller, stream));
+            }
+        }
     }
 }
 
@@ -217,6 +232,11 @@ impl Behaviour {
     /// [`io::ErrorKind::PermissionDenied`], and an inbound one is dropped.
     pub fn restrict(&mut self, connection: ConnectionId, restriction: Restriction) {
         self.control.offers.lock().restrictions.insert(connection, restriction);
+    }
+
+    /// Restricts all present and future connections of these peers, in place of the peers of the previous call.
+    pub fn restrict_peers(&mut self, peers: FlatSet<PeerId>, restriction: Restriction) {
+        self.control.offers.lock().restricted_peers = Some((peers, restriction));
     }
 
     /// Exempts a connected peer that the user configured from per-network limits.
@@ -291,7 +311,7 @@ impl NetworkBehaviour for Behaviour {
             // If there is no such connection, the request is dropped, which its caller notices.
             if let Some((peer_id, id)) = self.find(target) {
                 let mut offers = self.control.offers.lock();
-                if let Some(Restriction { why, .. }) = offers.restriction(id, &request.name) {
+                if let Some(Restriction { why, .. }) = offers.restriction(&peer_id, id, &request.name) {
                     let error = io::Error::new(io::ErrorKind::PermissionDenied, why.clone());
                     // The caller may not wait any more.
                     let _ = request.reply.send(Err(error));
@@ -323,7 +343,7 @@ impl Handler {
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
         let mut offers = self.offers.lock();
-        if offers.restriction(self.connection, name).is_some() {
+        if offers.restriction(&self.peer, self.connection, name).is_some() {
             return;
         }
         // The IP address under which the stream counts for the limits per network; `None` is exempt.

@@ -174,6 +174,9 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
         if !has_permissions {
             line += ": no permissions";
         }
+        if holder.has("shutOut") {
+            line += "; removed, so it gets nothing";
+        }
         // `byName` has the permissions that depend on the peer's name in a roster. Those that are also in
         // `rights` apply now, and the others are paused.
         let (applied, paused): (Vec<_>, Vec<_>) = holder

@@ -56,5 +56,5 @@ pub(super) fn holder(holder: &Holder) -> String {
     if !holder.namings.is_empty() {
         object = object.array("namings", holder.namings.iter().map(|naming| string(&naming.to_string())));
     }
-    object.flag_if("connected", holder.is_connected).line()
+    object.flag_if("connected", holder.is_connected).flag_if("shutOut", holder.is_removed).line()
 }

@@ -89,7 +89,14 @@ pub(super) fn removal(head: Object, removal: &Removal) -> Object {
     };
     let has_permissions =
         removal.holders.iter().any(|holder| !holder.permissions.is_empty() || !holder.configured.is_empty());
-    other_rooms(with_notes(object, &notes::for_removal(removal)), &removal.other_rooms)
+    let mut object = peers(with_notes(object, &notes::for_removal(removal)), "shutOut", &removal.shut_out);
+    if features::PRIVATE.is_built && !removal.read_rooms.is_empty() {
+        let rooms = removal.read_rooms.iter().map(|(room, owners)| {
+            devices(Object::new().show("room", room), "owners", owners, &|_| true).line()
+        });
+        object = object.array("stillReads", rooms);
+    }
+    other_rooms(object, &removal.other_rooms)
         .array("rooms", removal.rooms.iter().map(|answer| string(answer.roster.room.as_str())))
         .array("contacts", removal.contacts.iter().map(|name| string(name.as_str())))
         .array("endedRights", removal.ended_permissions.iter().map(|permission| string(permission)))

@@ -119,6 +119,8 @@ impl Mail {
             Ok(owner) if owner == self.store.local => {
                 self.on_handed_over(&caller.peer, &request.message, directory, now)
             }
+            // The sender keeps a direct message that this node would never hand over.
+            Ok(owner) if directory.rooms.membership().is_shut_out(&owner) => Verdict::Refused,
             Ok(owner) if self.config.owners.contains(&owner) => {
                 self.on_deposit(caller, owner, request, directory, now)
             }
@@ -174,6 +176,7 @@ impl Mail {
         if let Some(data) = sealed::open(&self.key, sealed)
             && let Some(envelope) = wire::verify(&data, &self.store.local)
             && !directory.rooms.membership().moderation().is_silenced(&envelope.author)
+            && !directory.rooms.membership().is_shut_out(&envelope.author)
             && (directory.is_addressed(&envelope.author)
                 || directory.rooms.membership().may_have_member(&envelope.author))
         {
@@ -190,7 +193,9 @@ impl Mail {
         }
         // A refusal would leave the direct message in the mailbox for ever. Its author keeps a copy, so a new
         // member that this node has yet to learn of delivers the direct message directly.
-        logs::info!("dropped a message from the mailbox that is invalid, or of a stranger or a muted peer");
+        logs::info!(
+            "dropped a message from the mailbox that is invalid, or of a stranger, or of a muted or removed peer"
+        );
         Verdict::Taken
     }
 

@@ -13,6 +13,7 @@ use crate::{
         contacts::Paired,
         directory::leaves::LeafList,
         node::contact_hooks::ContactHooks,
+        removed::RemovedDevices,
         room_members::RoomMembers,
         settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
     },
@@ -87,6 +88,10 @@ impl ContactHooks for RoomServices {
             self.rooms.membership_mut().names_mut().set_contacts(&list.contacts);
         }
         self.transfers.with(|transfers| transfers.configure(file_rules, &self.rooms));
+    }
+
+    fn set_removed(&mut self, removed: &RemovedDevices) {
+        self.rooms.membership_mut().private_mut().set_removed(removed.clone());
     }
 
     fn configure_authors(&mut self, config: &Config) {

@@ -27,6 +27,7 @@ use crate::{
             Answer, Event, Refusal, reply, reply_when_stored,
             roster::{IssuedInvitation, RosterChange, if_private},
         },
+        leaves::hub_of,
         node::{
             StartFault,
             client::{Client, Origin, require},
@@ -277,7 +278,13 @@ impl RoomServices {
         node: &mut Parts<'_>,
     ) -> Result<(), Refusal> {
         let is_for_leaf = invitation.secret.as_ref().map(|secret| secret.is_leaf);
+        let hub = hub_of(&invitation);
         let room = self.accept(invitation, node)?;
+        if let Some(hub) = hub
+            && client.origin == Origin::Local
+        {
+            node.with_contacts(self, |contacts, cx| contacts.let_in(hub, cx));
+        }
         let channel = match is_for_leaf {
             None => {
                 client.answer(self.joined_answer(room));
@@ -314,8 +321,15 @@ impl RoomServices {
         }
         let (invitation, room_existed) = self.invite(room, role, guest, terms, client.number, node)?;
         let is_private = invitation.secret.is_some();
+        let issue = describe_invitation(&invitation, terms);
+        // A device that is let in regains the permissions of the configuration, which no page or operator may give.
+        if let Some(issue) = &issue
+            && client.origin == Origin::Local
+        {
+            node.with_contacts(self, |contacts, cx| contacts.on_invited(issue.id.0, cx));
+        }
         let answer = Answer::Invitation {
-            issue: describe_invitation(&invitation, terms).map(if_private),
+            issue: issue.map(if_private),
             invitation,
             is_local: node.connectivity().is_local_only(node.meeting),
             room_existed,

@@ -15,7 +15,9 @@ pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behavio
     if !RELAYS_FOR_MEMBERS {
         return;
     }
-    let role = if behaviour.is_family_relay() {
+    let role = if rooms.membership().is_shut_out(&peer) {
+        Role::Stranger
+    } else if behaviour.is_family_relay() {
         role_in_family(&peer, rooms)
     } else if rooms.membership().privacy().lists(&peer) {
         // Only the circuits of invited peers depend on the rooms.

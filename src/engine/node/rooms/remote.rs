@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+const GRANTS_EXEC: &str =
+    "this could let a peer run programs on a board; do it on the node's machine, in a terminal";
+
 impl RoomServices {
     /// Returns why the web page or an operator must not give a command that concerns a room, or `None` if they may.
     pub(crate) fn client_refusal(
@@ -32,7 +35,15 @@ impl RoomServices {
         {
             return Some(refusal);
         }
-        if features::EXEC.is_built { self.exec_refusal(command, node) } else { None }
+        if !features::EXEC.is_built {
+            return None;
+        }
+        let may_let_in =
+            matches!(command, Command::Contact(ContactCommand::Allow(..)) | Command::Pair(Some(_)));
+        if may_let_in && node.contacts.withholds_exec(node.config, &self.rooms) {
+            return Some(Refusal::Contact(GRANTS_EXEC.into()));
+        }
+        self.exec_refusal(command, node)
     }
 
     /// Returns why the page or an operator must not give a command, or `None` if they may.
@@ -108,12 +119,7 @@ pub(super) fn exec_refusal(
         },
         _ => false,
     };
-    grants_exec.then(|| {
-        Refusal::Contact(
-            "this could let a peer run programs on a board; do it on the node's machine, in a terminal"
-                .into(),
-        )
-    })
+    grants_exec.then(|| Refusal::Contact(GRANTS_EXEC.into()))
 }
 
 #[cfg(test)]

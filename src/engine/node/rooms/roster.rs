@@ -112,7 +112,10 @@ impl RoomServices {
             return Err(no_leaf(name));
         }
         let peers = self.directory().devices_to_remove(&room, name)?;
-        let answer = self.remove_members(&room, &peers, client.origin == Origin::Remote, node)?;
+        let answer = match self.remove_members(&room, &peers, client.origin == Origin::Remote, node) {
+            Err(Refusal::NotOwner(_)) => return Err(self.not_owner(&[self.rooms.roster(&room)?], &peers)),
+            result => result?,
+        };
         let is_change = true;
         self.answer_with_roster(answer, is_change, client.channel());
         Ok(())

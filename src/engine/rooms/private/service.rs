@@ -53,6 +53,7 @@ use crate::{
     },
     engine::{
         api::{Refusal, roster::Roster},
+        removed::RemovedDevices,
         rooms::{
             Settings,
             envelope::{self, OpenError},
@@ -98,6 +99,8 @@ pub(crate) struct PrivateRooms {
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
     /// The time of the latest [`Self::poll`], in seconds since 1970.
     polled_at_seconds: u32,
+    /// The devices that `warren remove` has shut out of this node, whatever the rosters say.
+    removed: RemovedDevices,
 }
 
 /// A change in the state of a private room.
@@ -135,6 +138,7 @@ impl PrivateRooms {
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
             polled_at_seconds: 0,
+            removed: RemovedDevices::default(),
         }
     }
 

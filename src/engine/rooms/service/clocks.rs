@@ -66,7 +66,7 @@ impl Clocks {
         self.hybrid.time()
     }
 
-    pub(super) fn hybrid(&self) -> &PersistentClock {
+    pub(crate) fn hybrid(&self) -> &PersistentClock {
         &self.hybrid
     }
 

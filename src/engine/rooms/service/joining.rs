@@ -291,7 +291,7 @@ impl Rooms {
     ) -> Result<Option<Secret>, Refusal> {
         // A leaf, which reaches the room only through one member, cannot invite.
         if self.shared.membership.leaf(name).is_some() {
-            return Err(Refusal::NotOwner(name.clone()));
+            return Err(Refusal::NotOwner(format!("only an owner of '{name}' can do that")));
         }
         // Without a role, no private room is created. A room that this node does not know is then either
         // keyless or public.

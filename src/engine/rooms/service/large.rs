@@ -90,12 +90,12 @@ impl References {
     }
 }
 
-/// Returns the reference to a batch's large payload, unless it has none or its author is muted.
+/// Returns the reference to a batch's large payload, unless it has none or its author is muted or removed.
 fn reference(room: &Room, batch: &Batch, arrived: Steady, shared: &Shared) -> Option<Reference> {
     let message = batch.message.as_ref()?;
     let data = message.content.data()?;
     let large = data.large()?;
-    if shared.membership.moderation().is_muted(&batch.author) {
+    if shared.membership.moderation().is_muted(&batch.author) || shared.membership.is_from_shut_out(batch) {
         return None;
     }
     let payload = large.id();

@@ -27,10 +27,12 @@ pub(super) fn presented_batch(room: &Room, entry: &Entry, origin: Origin, shared
     Some(batch)
 }
 
-/// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message.
+/// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message, and
+/// that of a removed device its message.
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
     batch.nick = shared.membership.names().shown_in(room, &batch.author, batch.nick.take());
     if shared.membership.moderation().is_muted(&batch.author)
+        || shared.membership.is_from_shut_out(batch)
         || batch.message.as_ref().is_some_and(|message| is_of_muted_leaves(room, message, shared))
     {
         batch.message = None;

@@ -140,6 +140,10 @@ impl Readers {
         let batch = &mut appended.batch;
         let is_leaving = shared.log.logged(room).is_some_and(|state| state.is_leaving);
 
+        // A removed device whose clock is behind dates a new message before its removal.
+        if !batch.is_earlier() && shared.membership.is_shut_out(&batch.author) {
+            batch.message = None;
+        }
         present(room, batch, shared);
         // The collected earlier messages are shown before a live message or a gap, to keep the order.
         let is_live_message = batch.message.is_some() && !batch.is_earlier();

@@ -139,6 +139,16 @@ impl Access {
             .is_some_and(|view| view.newcomers.contains_key(peer) || view.roster().entry_of(peer).is_some())
     }
 
+    /// Returns the members and newcomers that have come by one of the invitations with these numbers.
+    pub(crate) fn admitted_by(&self, invitations: &[u32]) -> Vec<PeerId> {
+        let Some(view) = self.member_view() else { return Vec::new() };
+        let entries = view.roster().current_members().chain(view.newcomers.values());
+        entries
+            .filter(|entry| invitations.contains(&entry.invitation_number))
+            .filter_map(Member::peer_id)
+            .collect()
+    }
+
     /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the
     /// invitation's number.
     pub(in crate::engine::rooms::private) fn keeper_invitation_of(

@@ -11,15 +11,27 @@ use libp2p::PeerId;
 use super::{PrivateEvent, PrivateRooms, exchange::ShownAdmission};
 use crate::{
     base::model::{Room, Timestamp},
-    engine::rooms::private::{
-        Access, Admission,
-        access::SignedKeeperList,
-        known::{KnownRoom, OwnerWait, RoomStatus},
-        limits,
+    engine::{
+        removed::RemovedDevices,
+        rooms::private::{
+            Access, Admission,
+            access::SignedKeeperList,
+            known::{KnownRoom, OwnerWait, RoomStatus},
+            limits,
+        },
     },
 };
 
 impl PrivateRooms {
+    /// Returns the devices that `warren remove` has shut out of this node.
+    pub(crate) fn removed(&self) -> &RemovedDevices {
+        &self.removed
+    }
+
+    pub(crate) fn set_removed(&mut self, removed: RemovedDevices) {
+        self.removed = removed;
+    }
+
     /// Returns the audience of a room, or `None` if this node cannot tell who the members are.
     pub(crate) fn audience(&self, name: &Room) -> Option<Vec<PeerId>> {
         self.known(name)?.audience()
@@ -46,6 +58,10 @@ impl PrivateRooms {
             return;
         }
         let Some(invitation) = access.valid_invitation(guest, admission) else { return };
+        let is_removed = self.removed.has(guest);
+        if is_removed && !self.removed.invitations().contains(&invitation.number()) {
+            return;
+        }
         if access.is_keeper() {
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name) {
                 access.add_newcomer_at_keeper(guest, admission);
@@ -53,7 +69,8 @@ impl PrivateRooms {
             }
             return;
         }
-        let may_admit = if invitation.needs_owner() {
+        // A removed device cannot prove its invitation in a message, since it gets no gossip.
+        let may_admit = if invitation.needs_owner() || is_removed {
             access.is_owner()
         } else {
             // Other newcomers prove their invitations in their messages, unless an audience keeps those out.

@@ -187,7 +187,7 @@ impl PrivateRooms {
             Some(_) => Err(Refusal::NotAdmitted(format!(
                 "another owner has taken '{name}' from this node; 'warren recover' with the recovery code takes it back"
             ))),
-            None => Err(Refusal::NotOwner(name.clone())),
+            None => Err(Refusal::NotOwner(format!("only an owner of '{name}' can do that"))),
         }
     }
 

@@ -483,6 +483,7 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
     let mut messages = Vec::new();
     let first = entry.offsets().start;
     let message = decode(&far.room, entry, shared)
+        .filter(|batch| !shared.membership.is_from_shut_out(batch))
         .and_then(|batch| batch.message)
         .filter(|message| !message.content.is_chat());
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return messages };

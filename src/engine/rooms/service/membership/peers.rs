@@ -1,6 +1,8 @@
 //! The methods of `Membership` that pass on changes of names and of the denied peers. `names.rs` decides which
 //! name is shown, and `Moderation` whose messages are accepted.
 
+use libp2p::PeerId;
+
 use super::{
     Membership,
     names::{Names, PeerNames},
@@ -8,7 +10,7 @@ use super::{
 use crate::{
     base::{
         features,
-        model::{Nick, Room},
+        model::{Nick, Room, batch::Batch},
     },
     engine::{
         api::Departure,
@@ -56,6 +58,17 @@ impl Membership {
     /// changed.
     pub(crate) fn review_names(&mut self) {
         self.names.review_rosters(self.joined.names(), &self.privacy);
+    }
+
+    /// Whether `warren remove` has shut a device out of this node.
+    pub(crate) fn is_shut_out(&self, peer: &PeerId) -> bool {
+        features::PRIVATE.is_built && self.private().removed().has(peer)
+    }
+
+    /// Whether the author of a batch had been shut out of this node when it wrote the batch. The node stores and
+    /// forwards such a batch, which other members may want, and gives it to no frontend and no leaf.
+    pub(crate) fn is_from_shut_out(&self, batch: &Batch) -> bool {
+        features::PRIVATE.is_built && self.private().removed().was_removed_before(&batch.author, batch.time)
     }
 
     /// Applies new settings for whose messages this node accepts, and removes the members that are denied.

@@ -265,7 +265,7 @@ impl Membership {
     ) -> Result<(), Validation> {
         let Envelope { author, room, nick, time, header, .. } = mark;
         let now = clocks.now();
-        let is_muted = self.moderation.is_muted(author);
+        let is_muted = self.moderation.is_muted(author) || self.is_shut_out(author);
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
         // Typing marks have their own rate limit, and do not count against the member's messages.
         if features::MAIL.is_built
