@@ -2,10 +2,11 @@
 import { $, button, complain, el, fill, iconButton, isSure, list, reveal, submit } from "./dom.js";
 import { noteBrowsers, talkWith } from "./direct.js";
 import { chooseFile } from "./files.js";
+import { tell } from "./messages.js";
 import { removals } from "./owning.js";
 import { isMuted, keyOf, rowOf } from "./people.js";
 import { enter } from "./rooms.js";
-import { app, ask, emit, on, want } from "./state.js";
+import { app, ask, emit, look, on, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -14,6 +15,19 @@ import { app, ask, emit, on, want } from "./state.js";
 let holders = [];
 /** @type {{peer: Fields, room?: Room}} Whom the dialog is about, and in which room. */
 let chosen = { peer: {} };
+
+/**
+ * Shuts a device out of this node. An incomplete removal has notes too, on what it has ended.
+ * @param {string} peerId
+ */
+async function shutOut(peerId) {
+  const question = "Remove this device from the node? It leaves the rooms that the node owns, and gets nothing here any more.";
+  if (!(await isSure(question, "Remove"))) return;
+  const { why, notes = [] } = await ask("remove", { peerId });
+  for (const note of notes) tell(note);
+  if (why) tell(why);
+  look();
+}
 
 function drawPerson() {
   const { peer, room } = chosen;
@@ -35,6 +49,7 @@ function drawPerson() {
     peerId && choice(muting, () => want(muting.toLowerCase(), { peerId })),
     ...(room?.isOwner ? removals(peer, room) : []).map(([text, act]) => choice(text, act, "danger")),
     name && app.mayGrant && choice("Remove contact", forget, "danger"),
+    peerId && app.mayGrant && choice("Shut out of this node", () => shutOut(peerId), "danger"),
   ]);
   const withdraw = (right) =>
     iconButton("close", () => want("disallow", { peer: keyOf(chosen.peer), rights: right }), "Withdraw: " + right);

@@ -84,7 +84,7 @@ export const can = (cmd) => app.backend.can(cmd);
  * @returns {Promise<Fields>}
  */
 export const ask = async (cmd, fields) => can(cmd || "slash")
-  ? app.backend.ask({ cmd, ...fields }).catch(({ error, message }) => ({ error, why: withNames(message) }))
+  ? app.backend.ask({ cmd, ...fields }).catch(({ error, message, notes }) => ({ error, notes, why: withNames(message) }))
   : { why: "only a node's page can do that" };
 
 /**

@@ -308,23 +308,18 @@ function accessRow(title, details, buttons, permissions = []) {
 
 /** @type {(holder: Answer) => Element} */
 function holderRow(holder) {
-	const { id, name, room, connected, rights, byName, configured, seats } = holder;
+	const { id, name, room, connected, rights, configured, seats } = holder;
 	/* Names are not unique, so the end of the peer ID goes with each. */
 	const title = room ? _('Members of %s').format(room) :
 		`${name || seats.find((seat) => seat.name)?.name || seats[0]?.nick || ''} (…${id.slice(-6)})`;
-	const removal = [
-		...(rights.length || byName.length ? [ [ 'withdraw', id ] ] : []),
-		...seats.filter((seat) => isOwner(seat.roster)).map((seat) => [ 'remove', seat.roster.room, id ]),
-		...(name ? [ [ 'forget', name ] ] : [])
-	];
 	const details = room ? [] : [ connected || seats.some((seat) => seat.online) ? _('online') : _('offline'),
 		...seats.map((seat) => `${seat.roster.room} (${seat.role})`) ];
 	return accessRow(title, details, [
 		button(_('Allow access'), () => allowAccess(id, title)),
 		!room && ![ ...rights, ...configured ].includes(SSH) && button(_('Allow ssh'), () => run('allow', id, SSH)),
-		!room && removal.length && graveButton(_('Remove'),
-			_('%s loses its pairing, its permissions and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal)
-	], permissionLines(holder));
+		!room && graveButton(_('Remove'),
+			_('%s loses its pairing, its permissions and its place in the rooms that this router owns. It gets nothing here until you pair with it, invite it or allow it access.').format(title), [ [ 'remove', id ] ])
+	], holder.shutOut ? [] : permissionLines(holder));
 }
 
 /** @type {(roster: Answer) => Element[]} */
