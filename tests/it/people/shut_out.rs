@@ -41,6 +41,8 @@ const CHANGES: [Change; 5] =
 
 /// Four members of two rooms. The Pi removes the laptop, and the desk is the control.
 struct Home {
+    /// The process of `serve`. It is dropped first, since its log is in the Pi's directory.
+    server: Option<Program>,
     pi: Node,
     ada: Node,
     laptop: Node,
@@ -48,9 +50,8 @@ struct Home {
     /// The nickname of each room's only owner.
     owners: [&'static str; 2],
     port: u16,
-    /// The command line that serves `greet` at the Pi, and its process.
+    /// The command line that serves `greet` at the Pi.
     serve: Vec<String>,
-    server: Option<Program>,
     /// Makes the texts and files of each probe differ.
     probes: u32,
 }
