@@ -168,11 +168,14 @@ fn includes(audience: Audience, socket: &Socket) -> bool {
     }
 }
 
-/// Returns the service for a host's name. Clients also send IP addresses as names.
-fn named_service(name: &str, port: u16) -> Result<Service, String> {
+/// Returns the service for a host's name. Clients also send IP addresses as names. The error does not quote an
+/// invalid name, which may be any part of a URL.
+fn named_service(name: &str, port: u16) -> Result<Service, &'static str> {
     match name.trim_matches(['[', ']']).parse() {
         Ok(ip) => Ok(tcp_port(ip, port)),
-        Err(_) => LanService::host(name, port).map(Service::Lan),
+        Err(_) => LanService::host(name, port)
+            .map(Service::Lan)
+            .map_err(|_| "a client has asked for a host that is neither an address nor a name like nas.lan"),
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) fn request(head: &[u8], local: IpAddr) -> Result<Request, Rejection> 
         return Err(bad_request());
     };
     if method == "CONNECT" {
-        return destination(target, None).map(Request::Connect);
+        return destination(without_login(target), None).map(Request::Connect);
     }
     if method == "GET" && target.starts_with('/') {
         return check_own_host(parsed.headers, local).map(|()| Request::Autoconfig);
@@ -65,12 +65,19 @@ pub(super) fn request(head: &[u8], local: IpAddr) -> Result<Request, Rejection> 
     else {
         return Err(bad_request());
     };
-    let (authority, path) = url.split_at(url.find(['/', '?']).unwrap_or(url.len()));
+    let (authority, path) = url.split_at(url.find(['/', '?', '#']).unwrap_or(url.len()));
+    let authority = without_login(authority);
     let service = destination(authority, Some(80))?;
     let root = if path.starts_with('/') { "" } else { "/" };
     // The target overrides the client's `Host` (RFC 9112, section 3.2.2).
     let start = format!("{method} {root}{path} HTTP/1.{version}\r\nHost: {authority}\r\n");
     Ok(Request::Plain(service, outgoing(start.into(), parsed.headers).ok_or_else(bad_request)?))
+}
+
+/// Removes `USER:PASSWORD@` from a URL's authority. The server must not get it (RFC 9110, section 4.2.4), and the
+/// client answers the server's challenge by itself.
+fn without_login(authority: &str) -> &str {
+    authority.rsplit_once('@').map_or(authority, |(_login, host)| host)
 }
 
 /// Parses `HOST[:PORT]`.
@@ -79,7 +86,7 @@ fn destination(authority: &str, default_port: Option<u16>) -> Result<Service, Re
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()),
         _ => (authority, default_port),
     };
-    named_service(host, port.ok_or_else(bad_request)?).map_err(|why| rejection(Code::NotAllowed, &why))
+    named_service(host, port.ok_or_else(bad_request)?).map_err(|why| rejection(Code::NotAllowed, why))
 }
 
 /// Checks that a request addresses the proxy by its IP address or as localhost. A web page could make its own name

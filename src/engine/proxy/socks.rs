@@ -110,5 +110,5 @@ pub(super) fn request(bytes: &[u8]) -> Parsed<Service> {
         (IPV6, _, Ok(ip)) => Ok(tcp_port(ip.into(), port)),
         _ => named_service(&String::from_utf8_lossy(address), port),
     };
-    service.map_or_else(|why| reject(Code::NotAllowed, &why), Parsed::Done)
+    service.map_or_else(|why| reject(Code::NotAllowed, why), Parsed::Done)
 }

@@ -71,7 +71,7 @@ fn a_request_whose_target_or_length_is_unclear_is_refused() {
     ] {
         assert_eq!(parse_http(lines), Err("400".into()), "{lines}");
     }
-    assert_eq!(parse_http("GET http://nas.lan@example.com/ HTTP/1.1"), Err("403".into()));
+    assert_eq!(parse_http("GET http://nas.lan\\x/ HTTP/1.1"), Err("403".into()));
 }
 
 #[test]
@@ -151,6 +151,15 @@ proptest! {
         prop_assert_eq!(connect, Ok(Request::Connect(service.clone())));
         let plain = parse_http(&format!("GET http://{host}:{port}{path} HTTP/1.1"));
         prop_assert!(matches!(&plain, Ok(Request::Plain(other, _)) if *other == service), "{:?}", plain);
+    }
+
+    #[test]
+    fn a_login_in_the_target_changes_nothing(login in "[a-z.]{0,8}(:[a-z0-9:@%!$&'()*+,;=]{0,12})?") {
+        for request in ["GET http://{}nas.lan:81/a@b?c@d", "GET http://{}[fd00::1]", "CONNECT {}nas.lan:443"] {
+            let parse = |login: &str| parse_http(&format!("{} HTTP/1.1", request.replace("{}", login)));
+            prop_assert!(parse("").is_ok());
+            prop_assert_eq!(parse(&format!("{login}@")), parse(""));
+        }
     }
 
     #[test]
