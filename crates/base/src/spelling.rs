@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, multiaddr::Error};
 
 use crate::limits;
 
@@ -121,7 +121,10 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     }
     // An empty text would parse as the empty multiaddr, whereas `/` gives an error.
     let normalized: &str = if addr.is_empty() { "/" } else { &addr };
-    normalized.parse().map_err(|e| format!("{e}"))
+    normalized.parse().map_err(|e| match e {
+        Error::UnknownProtocolString(_) => "it has an unknown protocol".into(),
+        e => e.to_string(),
+    })
 }
 
 /// Converts a host and a port to the text of a multiaddr, such as `quic://example.org:7` to

@@ -39,6 +39,9 @@ pub(crate) const IS_BUILT: bool = features::QUIC;
 pub struct Proxy(Option<Arc<Setting>>);
 
 struct Setting {
+    /// The variable that has the URL. Errors name this and no part of the URL, since a mistake can put a piece of the
+    /// password in the place of the host or the port.
+    variable: &'static str,
     url: String,
     /// The hosts that are not reached through the proxy, in the format of [`is_proxied`].
     exempt: String,
@@ -55,15 +58,17 @@ impl Proxy {
     /// Reads the proxy from `https_proxy` and the other usual environment variables. Only the warren program
     /// calls this; a node that is embedded in another program uses no proxy.
     pub fn from_environment() -> Self {
-        let first_set_variable = |names: &[&str]| {
-            names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        let first_set_variable = |names: &[&'static str]| {
+            names
+                .iter()
+                .find_map(|name| Some((*name, std::env::var(name).ok().filter(|value| !value.is_empty())?)))
         };
         if IS_BUILT
-            && let Some(url) =
+            && let Some((variable, url)) =
                 first_set_variable(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
         {
-            let exempt = first_set_variable(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
-            return Proxy(Some(Arc::new(Setting { url, exempt })));
+            let (_, exempt) = first_set_variable(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
+            return Proxy(Some(Arc::new(Setting { variable, url, exempt })));
         }
         Proxy(None)
     }
@@ -98,11 +103,14 @@ impl Proxy {
 
     /// Opens a tunnel to `target`, at the first of the proxy's addresses that accepts a connection.
     pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
-        let (proxy, headers) =
-            parse(self.0.as_deref().map_or("", |setting| &setting.url)).map_err(io::Error::other)?;
+        let Setting { variable, url, .. } = self.0.as_deref().ok_or(io::ErrorKind::NotFound)?;
+        let error = |why: &str| io::Error::other(format!("${variable} {why}"));
+        let (proxy, headers) = parse(url).map_err(error)?;
         let ips = match proxy.host.parse() {
             Ok(ip) => vec![ip],
-            Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
+            Err(_) => dns::addresses(&proxy.host, Default::default())
+                .await
+                .map_err(|_| error("names a host that cannot be resolved"))?,
         };
         let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
         for ip in ips {
@@ -112,7 +120,7 @@ impl Proxy {
             }
         }
         let mut stream =
-            Unsecured::new(stream.map_err(|e| io::Error::other(format!("{proxy} cannot be reached: {e}")))?);
+            Unsecured::new(stream.map_err(|e| error(&format!("names a proxy that cannot be reached: {e}")))?);
         stream
             .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
             .await?;
@@ -150,12 +158,12 @@ pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
 }
 
 /// Parses a proxy URL. Returns the proxy's host and port, and the authorisation header line if the URL has
-/// credentials. The error message never contains the password.
-pub fn parse(url: &str) -> Result<(ServerName, String), String> {
+/// credentials. The error continues a sentence that begins with the variable's name.
+pub fn parse(url: &str) -> Result<(ServerName, String), &'static str> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
     let (user, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
     // Lists of proxies use the form HOST:PORT:USER:PASSWORD, and the password may contain an `@`. That form
-    // is not supported. It is only recognised so that it is refused without quoting the password.
+    // is not supported. It is only recognised so that no name server is asked for the end of the password.
     let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
     let proxy = spelling::host_and_port(authority).and_then(|(host, port)| {
         // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.
@@ -170,14 +178,7 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
         };
         Some(ServerName { host, port })
     });
-    let Some(proxy) = proxy else {
-        // The password may follow the port, so nothing after the host is quoted.
-        let from_host = if is_host_first { rest } else { authority };
-        let host = from_host.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
-        return Err(format!(
-            "'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"
-        ));
-    };
+    let proxy = proxy.ok_or("is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")?;
     if user.is_empty() {
         return Ok((proxy, String::new()));
     }
@@ -223,7 +224,11 @@ mod tests {
 
     #[test]
     fn only_the_node_that_has_a_proxy_goes_through_it() {
-        let own = Proxy(Some(Arc::new(Setting { url: "gate:3128".into(), exempt: String::new() })));
+        let own = Proxy(Some(Arc::new(Setting {
+            variable: "https_proxy",
+            url: "gate:3128".into(),
+            exempt: String::new(),
+        })));
         let (neighbour, tcp) = (Proxy::default(), "/dns/relay.example/tcp/443".parse().expect("an address"));
         let proxied = own.address(&tcp).expect("a way");
         assert!(own.target(&proxied).is_some());
@@ -247,7 +252,7 @@ mod tests {
             "gate:3128:a:b@secret",
             "gate:3128@a:secret",
         ] {
-            assert!(read(url).is_err_and(|why| why.contains("gate") && !why.contains("secret")), "{url}");
+            assert!(read(url).is_err_and(|why| why.starts_with("is no HTTP proxy")), "{url}");
         }
     }
 

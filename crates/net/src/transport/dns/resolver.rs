@@ -231,7 +231,8 @@ impl Resolver {
                     None => ServerError::TimedOut,
                 };
                 let server = &conf.servers[server_index];
-                logs::debug!("looking up {name}: name server {server} {cause}");
+                // The name is left out, since that of a mistyped proxy may be a piece of its password.
+                logs::debug!("name server {server} {cause}");
                 failure = LookupError::NoAnswer { name: owned(), server: server.ip.to_string(), cause };
                 if server_index == turn_server && !is_final_turn {
                     break;
