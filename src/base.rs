@@ -26,5 +26,5 @@ pub(crate) use warren_base::{
 /// Creates the list of a node's faults, which are the problems that it currently reports. The list hides the
 /// secrets of invitations, since an error may quote one, and peers that monitor the node see the list.
 pub(crate) fn fault_list() -> faults::FaultList {
-    faults::FaultList::redacting(model::Invitation::hide_secrets)
+    faults::FaultList::redacting(model::redaction::hide_secrets)
 }

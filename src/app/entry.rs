@@ -17,7 +17,7 @@ pub use crate::{
     },
     base::{
         features::{EDITOR, EXEC, PAIRING, PRIVATE},
-        model::Invitation,
+        model::redaction::hide_keys,
     },
 };
 use crate::{

@@ -20,7 +20,7 @@ pub(crate) use warren_base::{calendar::date, logs::*};
 
 use crate::base::{
     error_stream,
-    model::{Invitation, unprintable},
+    model::{redaction::hide_secrets, unprintable},
 };
 
 /// Log level and format.
@@ -64,7 +64,8 @@ impl Format {
             Format::Plain => format!("{}: ", level.as_str().to_ascii_lowercase()),
             Format::Journal => format!("<{}>", priority(level)),
         };
-        for c in Invitation::hide_secrets(text).chars() {
+        let text = if target == PAGE { text.into() } else { hide_secrets(text) };
+        for c in text.chars() {
             if unprintable(c) {
                 line.extend(c.escape_default());
             } else {
@@ -117,6 +118,14 @@ pub(crate) fn access(text: fmt::Arguments<'_>) {
     write(Level::Info, &ACCESS, text);
 }
 
+/// The target of the only lines that may have a secret.
+const PAGE: &str = "warren::page";
+
+/// Logs the URL of the node's page with its token, since the log is where the node's owner gets that URL.
+pub(crate) fn page_url(text: fmt::Arguments<'_>) {
+    write(Level::Warn, &PAGE, text);
+}
+
 /// Shows the lines of [`access`] without `-v`, from the next call of [`set`] on.
 pub(crate) fn show_access() {
     SHOWS_ACCESS.store(true, Ordering::Relaxed);
@@ -148,9 +157,17 @@ pub(crate) fn set(config: LogConfig) {
 /// Returns the first target in a filter whose log lines this build leaves out.
 fn omitted_target(filter: &str) -> Option<&str> {
     let targets = filter.split(',').map(|rule| rule.split('=').next().unwrap_or_default().trim());
-    let is_traced =
-        |target: &&str| ["libp2p", "multistream_select", "quinn"].iter().any(|name| target.starts_with(name));
-    if cfg!(feature = "libp2p-log") { None } else { targets.into_iter().find(is_traced) }
+    if cfg!(feature = "libp2p-log") { None } else { targets.into_iter().find(|target| is_of_libp2p(target)) }
+}
+
+fn is_of_libp2p(target: &str) -> bool {
+    ["libp2p", "multistream_select", "quinn"].iter().any(|name| target.starts_with(name))
+}
+
+/// Whether a record may be shown. Other libraries dump what they carry at the levels debug and trace, as tungstenite
+/// does with the page's commands.
+fn is_permitted(record: &Record<'_>) -> bool {
+    record.level() <= Level::Info || record.target().starts_with("warren") || is_of_libp2p(record.target())
 }
 
 impl Current {
@@ -170,7 +187,7 @@ impl Log for Current {
 
     fn log(&self, record: &Record<'_>) {
         self.with(|logger, format| {
-            if !logger.matches(record) {
+            if !logger.matches(record) || !is_permitted(record) {
                 return;
             }
             let now = SystemTime::now();

@@ -17,6 +17,7 @@ pub(crate) mod names;
 mod offline_after;
 pub(crate) mod profile;
 pub(crate) mod recovery_code;
+pub(crate) mod redaction;
 pub(crate) mod relation;
 pub(crate) mod release;
 mod role;
@@ -40,7 +41,7 @@ pub(crate) use self::{
     names::{MuteError, PeerName, PeerNameError},
 };
 pub(crate) use self::{
-    invitation::{Collector, is_filler, is_fragment},
+    invitation::{Collector, is_filler},
     keep::{DiskKeep, HistoryExtent},
     message::{Message, links},
 };
@@ -149,6 +150,7 @@ impl fmt::Display for NameError {
                 write!(f, "the {what} '{start}' has {} bytes; at most {most} fit", word.len())
             }
             Self::Character { what, word, bad } => {
+                let word = spelling::shortened(word);
                 write!(f, "the {what} '{}' contains {bad:?}; leave it out", word.escape_debug())
             }
             Self::Pattern(word) => {

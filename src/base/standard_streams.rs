@@ -13,7 +13,7 @@ use crate::base::{
     features,
     files::os_text,
     limits,
-    model::{Invitation, unprintable},
+    model::{redaction::hide_secrets, unprintable},
     on_thread,
 };
 
@@ -39,10 +39,10 @@ pub(crate) fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
 }
 
 /// Prints one line to standard error. The message may quote any input, so characters that would start a new line or
-/// control the terminal are escaped, and the keys of private rooms left out.
+/// control the terminal are escaped, and secrets are hidden.
 pub(crate) fn print_error(message: &str) {
     let mut line = String::from("warren: ");
-    for c in Invitation::hide_secrets(&os_text::shown(message)).chars() {
+    for c in hide_secrets(&os_text::shown(message)).chars() {
         if unprintable(c) {
             line.extend(c.escape_default());
         } else {

@@ -6,7 +6,7 @@ use super::Gap;
 use crate::{
     base::{
         features::Feature,
-        model::{Invitation, MuteError},
+        model::{MuteError, redaction::hide_secrets},
     },
     engine::{api::Refusal, settings::ConfigError, state_dir::NoKey},
 };
@@ -103,7 +103,7 @@ impl Error {
 
     /// Creates an error, and hides the secret of any invitation in its message.
     pub(super) fn new(kind: ErrorKind, message: impl ToString) -> Self {
-        Error { kind, message: Invitation::hide_secrets(&message.to_string()), sent: 0 }
+        Error { kind, message: hide_secrets(&message.to_string()), sent: 0 }
     }
 
     pub(super) fn invalid(message: impl ToString) -> Self {

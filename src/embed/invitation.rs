@@ -62,6 +62,6 @@ impl fmt::Display for Invitation {
 
 impl fmt::Debug for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Invitation").field(&model::Invitation::hide_secrets(&self.text)).finish()
+        f.debug_tuple("Invitation").field(&model::redaction::hide_keys(&self.text)).finish()
     }
 }

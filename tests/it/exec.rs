@@ -12,6 +12,7 @@ mod holds;
 mod permissions;
 mod ports;
 mod projects;
+mod secrets;
 mod streams;
 mod uploads;
 mod views;

@@ -123,6 +123,8 @@ mod saved;
 #[cfg(feature = "default")]
 mod search;
 #[cfg(feature = "default")]
+mod secrets;
+#[cfg(feature = "default")]
 mod service;
 #[cfg(feature = "default")]
 mod spellings;

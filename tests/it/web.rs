@@ -383,6 +383,25 @@ fn other_machines_need_the_token() {
 }
 
 #[test]
+#[cfg(feature = "default")]
+fn no_request_puts_its_secret_into_the_log() {
+    let (node, page) = served("ada", &["-vv"]);
+    let mut client = Client::of_page(&page);
+    for planted in crate::secrets::planted(1) {
+        let text = planted.input.replace(['\r', '\n'], "");
+        get(
+            &page.at,
+            &format!("/ws?{}", text.replace(' ', "+")),
+            &format!("Authorization: Bearer {text}\r\n"),
+        );
+        assert!(Client::open(&page.at, &format!("Origin: {text}\r\n{}", page.protocol())).is_err());
+        client.say(&crate::net::object(&[("cmd", "qr"), ("text", &text), ("id", "qr")]));
+        client.until(|event| event.text("id") == "qr");
+        planted.assert_absent(&node.program.log());
+    }
+}
+
+#[test]
 fn the_socket_carries_the_json_lines() {
     in_virtual_time(|| {
         let (mut ada, page) = served("ada", &["--nick", "ada"]);

@@ -77,7 +77,7 @@ pub struct FaultList {
     entries: Arc<Mutex<Vec<Entry>>>,
     /// The background thread for the `Probe::While` callbacks, which may block on a disk.
     errands: Arc<Errands>,
-    /// Removes secrets from a message before it is listed.
+    /// Removes secrets from a subject or a message before it is listed.
     redact: fn(&str) -> String,
 }
 
@@ -169,7 +169,7 @@ impl fmt::Debug for FaultList {
 }
 
 impl FaultList {
-    /// Creates a list that passes each message through `redact`.
+    /// Creates a list that passes each subject and message through `redact`.
     pub fn redacting(redact: fn(&str) -> String) -> Self {
         FaultList { entries: Arc::default(), errands: Errands::new(limits::ERRAND_PATIENCE), redact }
     }
@@ -208,7 +208,7 @@ impl FaultList {
     pub fn active(&self, now: Instant) -> Vec<ActiveFault> {
         let fault = |entry: &Entry| ActiveFault {
             kind: entry.kind,
-            subject: entry.subject.clone(),
+            subject: (self.redact)(&entry.subject),
             message: entry.message.clone(),
             lasted: now.saturating_duration_since(entry.since),
         };

@@ -9,7 +9,10 @@ use super::{
     spec::{Mode, Times},
     table::{NodeOptions, TABLE},
 };
-use crate::base::{model::spelling::keyword, text_input::cut_comment};
+use crate::base::{
+    model::{redaction::hide_keys, spelling::keyword},
+    text_input::cut_comment,
+};
 
 /// The rows of a switch and of its opposite, such as `remember` and `no-remember`. Either may not exist.
 #[derive(Clone, Copy)]
@@ -35,7 +38,8 @@ impl<'a> Line<'a> {
     pub(crate) fn new(line: &'a str) -> Self {
         let line = line.trim().trim_start_matches("--");
         let end = line.find(|c: char| c.is_whitespace() || c == '=' || c == ':').unwrap_or(line.len());
-        let name = line[..end].to_ascii_lowercase().replace('_', "-");
+        // A stray line may be a secret, which an error could no longer recognise in lower case.
+        let name = hide_keys(&line[..end]).to_ascii_lowercase().replace('_', "-");
         let rest = line[end..].trim_start();
         // A value may begin with a colon, as `:8080` does.
         let has_separator = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');

@@ -40,7 +40,7 @@ use crate::{
     app::cli::{Grammar, Spec, Values},
     base::{
         features,
-        model::{Content, Room, is_fragment},
+        model::{Content, Room, redaction::excerpt},
     },
     engine::api::{Answer, Command, Handle, Refusal},
 };
@@ -118,8 +118,6 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
             ("connect", Command::Connect(addr))
         }
         _ => {
-            // The line may be a piece of a wrapped invitation, which is secret, so the error does not quote it.
-            let line = if is_fragment(line) { "…" } else { line };
             let message =
                 format!("'{}' is neither a JSON object nor 'send TEXT' or 'connect ADDR'", quote(line));
             return Err(BadLine::new("bad_json", message));
@@ -134,9 +132,8 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     let rows = || TABLE.iter().filter(|row| !row.is_variant);
     rows().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<&str> = rows().map(|row| row.name).collect();
-        let given = quote(name);
-        let message =
-            format!("unknown command '{given:.COMMAND_NAME_CHARS$}'; the commands are: {}", names.join(" "));
+        let given = excerpt(name, COMMAND_NAME_CHARS);
+        let message = format!("unknown command '{given}'; the commands are: {}", names.join(" "));
         BadLine::new("bad_command", message)
     })
 }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::{
         files::os_text,
-        model::{Collector, Invitation},
+        model::{Collector, redaction::hide_secrets},
     },
     engine::api::Command,
     net::fuzzing::{parsed, round_trip, texts, with_file},
@@ -91,7 +91,7 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
     };
     // A refusal is JSON, too.
     let refusal = json::read(&json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message));
-    let message = Invitation::hide_secrets(&bad.message);
+    let message = hide_secrets(&bad.message);
     assert_eq!(refusal.as_ref().map(|object| object.text("message")), Some(message.as_str()));
     is_upgrade
 }

@@ -40,7 +40,7 @@ use crate::{
     app::nat_report::NatReport,
     base::{
         base64, features,
-        model::{Content, Invitation, Message, Nick, Room, cursor::Cursor},
+        model::{Content, Invitation, Message, Nick, Room, cursor::Cursor, redaction::hide_secrets},
     },
     engine::api::{
         Answer, Event, PairOutcome, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI,
@@ -261,14 +261,14 @@ fn history(ok: Object, messages: &[Message]) -> Object {
     ok.array("messages", messages.iter().map(|message| self::message(Object::new(), message).line()))
 }
 
-/// Encodes an error as one line. Secrets of invitations in the message are hidden.
+/// Encodes an error as one line. Secrets in the message are hidden.
 pub fn error(name: Option<&str>, id: Option<&str>, code: &str, message: &str) -> String {
     let error = Object::event("error");
     let error = match name {
         Some(name) => error.text("cmd", name),
         None => error,
     };
-    error.id(id).text("error", code).text("message", &Invitation::hide_secrets(message)).line()
+    error.id(id).text("error", code).text("message", &hide_secrets(message)).line()
 }
 
 /// Encodes an identity, for `warren id --json`.

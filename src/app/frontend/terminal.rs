@@ -53,7 +53,7 @@ use crate::{
         delay::Delay,
         features,
         limits::SILENT_WAIT,
-        model::{Invitation, Room, limits::TEXT_BYTES},
+        model::{Room, limits::TEXT_BYTES},
     },
     engine::api::{
         Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
@@ -281,7 +281,7 @@ async fn read(
         let before = current.clone();
         updates.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
-            ParsedLine::Bad(why) => input.on_failed(input.line_number(), &Invitation::hide_secrets(&why)),
+            ParsedLine::Bad(why) => input.on_failed(input.line_number(), &why),
             ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if attached().is_some() => {
                 break;
             }

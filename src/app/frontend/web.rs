@@ -146,9 +146,9 @@ impl WebServer {
         let token = Token::load(token, faults)?;
         for addr in external_addrs(addr) {
             // A browser does not send the part after '#'. The URL ends the log line, so it is easy to copy.
-            logs::warn!(
+            logs::page_url(format_args!(
                 "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
-            );
+            ));
         }
         Ok(Self { server, site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() } })
     }
@@ -168,10 +168,10 @@ impl WebServer {
         // Tell the rest of the node where the pages are served: the address, and the first `--web-host`.
         handle.pages.get_or_init(|| (site.addr, site.sites.origins().next().map(Into::into)));
         for origin in site.sites.origins() {
-            logs::warn!(
+            logs::page_url(format_args!(
                 "whoever has this URL controls the node; the page is also at {origin}/#token={}",
                 site.token
-            );
+            ));
         }
         let (slots, closed) = async_channel::bounded(1);
         // The `Arc` makes the server count as one sender, however many connections it has.

@@ -13,8 +13,8 @@ use crate::{
         base64,
         files::os_text,
         model::{
-            Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor, spelling,
-            words::Words,
+            Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor,
+            redaction::hide_secrets, spelling, words::Words,
         },
     },
     engine::{
@@ -99,7 +99,7 @@ pub(super) fn word(input: &[u8]) -> bool {
         spelling::socket(&text).is_some(),
         spelling::multiaddr(&text).is_ok(),
         web_hosts(&[text.to_string()], true).is_ok(),
-        Code::hide(&Invitation::hide_secrets(&text)) != text,
+        hide_secrets(&text) != text,
     ];
     kinds.contains(&true)
 }

@@ -6,7 +6,7 @@
 
 use std::{env, os::unix::process::CommandExt as _, process::Command};
 
-use warren::entry::Invitation;
+use warren::entry::hide_keys;
 
 use super::os_text::{decode, encode};
 
@@ -18,8 +18,7 @@ const SEPARATOR: char = '\u{1e}';
 /// Returns the real arguments, with their secrets. If `args` still show a secret, it first executes the
 /// program again with masked arguments. This call then returns only if that fails.
 pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
-    let mask =
-        |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
+    let mask = |args: &[String]| -> Vec<String> { args.iter().map(|arg| hide_keys(arg)).collect() };
     if let Some(real_args) = env::var_os(VARIABLE).map(encode) {
         let real_args: Vec<String> = real_args.split(SEPARATOR).map(str::to_owned).collect();
         // If the masked form of `real_args` differs from `args`, the variable is not meant for this process:

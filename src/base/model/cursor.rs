@@ -27,7 +27,7 @@ pub(crate) use warren_gossip::internal::spans::SequenceNumber;
 
 use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
-use super::{Timestamp, dating::Steady, limits};
+use super::{Timestamp, dating::Steady, limits, redaction::excerpt};
 
 /// While a cursor has fewer positions than this in total, one author may have more than
 /// [`limits::CURSOR_RUNS`] positions. The other three quarters of the cursor stay free for other authors.
@@ -391,7 +391,7 @@ impl FromStr for Cursor {
 impl CursorError {
     /// Truncates the word, since a file that is not a cursor may consist of one long word.
     fn new(word: &str) -> Self {
-        CursorError(word.escape_debug().take(limits::CURSOR_WORD_CHARS).collect())
+        CursorError(excerpt(word, limits::CURSOR_WORD_CHARS).escape_debug().to_string())
     }
 }
 

@@ -22,9 +22,10 @@ use std::{fmt, str::FromStr};
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::secret::Secret;
-pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
+pub(crate) use self::wrapped::{Collector, is_filler};
 use super::{
     NameError, Room, limits,
+    redaction::excerpt,
     spelling::{self, decode_percent},
 };
 use crate::base::{
@@ -91,27 +92,6 @@ impl Invitation {
         let (name, _parameters) = after_scheme(&line)?.split_once('?')?;
         let has_parameters = true;
         decode_percent(url::without_slashes(name, has_parameters))?.parse().ok()
-    }
-
-    /// Replaces invitation secrets, recovery codes and pairing codes in a text with ellipses. Used for
-    /// errors, which quote what was typed, and for files.
-    pub fn hide_secrets(text: &str) -> String {
-        let text = wrapped::hide(text);
-        let text =
-            if features::PRIVATE.is_built { super::recovery_code::RecoveryCode::hide(text) } else { text };
-        let text = if features::PAIRING.is_built { super::code::Code::hide(&text) } else { text };
-        let mut hidden = String::new();
-        let mut rest = text.as_str();
-        while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
-            let (before, invitation) = rest.split_at(at);
-            let is_end = |c: char| c.is_whitespace() || matches!(c, '\'' | '"');
-            let (invitation, after) =
-                invitation.split_at(invitation.find(is_end).unwrap_or(invitation.len()));
-            let (public, secret) = split_secret(invitation);
-            hidden.extend([before, public, if secret.is_none() { "" } else { "#…" }]);
-            rest = after;
-        }
-        hidden + rest
     }
 
     /// Whether a text contains the secret of an invitation, even if it is wrapped or the invitation's
@@ -306,7 +286,7 @@ fn address(word: &str) -> Result<Multiaddr, InvitationError> {
     let bytes = decode_url(word);
     let addr = bytes.and_then(|bytes| Multiaddr::try_from(bytes).ok());
     let addr = addr.filter(|addr| matches!(addr.iter().last(), Some(Protocol::P2p(_))));
-    addr.ok_or_else(|| InvitationError::Address(word.chars().take(120).collect()))
+    addr.ok_or_else(|| InvitationError::Address(excerpt(word, limits::PEER_ID_CHARS)))
 }
 
 #[cfg(test)]
@@ -368,19 +348,6 @@ mod tests {
         ] {
             let error = line.parse::<Invitation>().expect_err("it is damaged");
             assert!(!error.to_string().contains("SECRET"), "{error}");
-        }
-    }
-
-    #[test]
-    fn secrets_within_a_text_are_hidden() {
-        for (text, hidden) in [
-            ("--room 'warren:den?a=x#KEY' is wrong", "--room 'warren:den?a=x#…' is wrong"),
-            ("Warren:den#KEY warren:attic#KEY", "Warren:den#… warren:attic#…"),
-            ("#1 of warren: #2, é warren:", "#1 of warren: #2, é warren:"),
-            ("warren:a%23b?p&a=x%23KEY", "warren:a%23b?p&a=x#…"),
-            (&format!("a=x#{} #1", "K".repeat(72)), "a=x#… #1"),
-        ] {
-            assert_eq!(Invitation::hide_secrets(text), hidden);
         }
     }
 

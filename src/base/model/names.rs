@@ -11,6 +11,7 @@ use libp2p::PeerId;
 
 use super::{
     Nick, limits,
+    redaction::excerpt,
     spelling::{self, is_invisible},
 };
 
@@ -55,7 +56,7 @@ impl FromStr for PeerName {
 
     fn from_str(word: &str) -> Result<Self, PeerNameError> {
         let word = word.trim();
-        let malformed = || PeerNameError::Malformed(word.chars().take(limits::PEER_ID_CHARS).collect());
+        let malformed = || PeerNameError::Malformed(excerpt(word, limits::PEER_ID_CHARS));
         // A short word can parse as a peer ID too, but no honest peer has such an ID.
         // Base 58 is slow to encode, and never shorter than the bytes.
         let is_long = |peer: &PeerId| {

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 
-use super::{Nick, limits, names::look};
+use super::{Nick, limits, names::look, redaction::excerpt};
 use crate::base::features;
 
 /// The name of a person, such as `ada`, or of a person's device, such as `ada/phone`. It is also a valid
@@ -85,7 +85,7 @@ impl FromStr for RosterName {
             && word.splitn(2, '/').all(|part| !part.is_empty() && !part.contains(is_separator));
         match (word.parse(), person.parse()) {
             (Ok(whole), Ok(person)) if is_valid => Ok(RosterName { whole, person }),
-            _ => Err(RosterNameError(word.escape_debug().take(limits::PEER_ID_CHARS).collect())),
+            _ => Err(RosterNameError(excerpt(word, limits::PEER_ID_CHARS).escape_debug().to_string())),
         }
     }
 }

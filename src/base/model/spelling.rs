@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 use libp2p::PeerId;
 pub(crate) use warren_base::spelling::*;
 
-use super::limits;
+use super::{limits, redaction::excerpt};
 
 /// The units of size: their names without a plural `s`, and their value in bytes.
 const SIZES: &[(&str, u64)] = &[
@@ -29,14 +29,9 @@ const TIMES: &[(&str, u64)] = &[
     ("y yr year", 365 * 86_400_000),
 ];
 
-/// Returns a value as an error should quote it. An oversized value is cut to 16 bytes, which is too little to
-/// reveal a secret that was pasted by mistake.
+/// Returns a value as an error should quote it: without secrets, and only its beginning if it is oversized.
 pub(crate) fn shortened(text: &str) -> String {
-    if text.len() > limits::COMMAND_WORD_BYTES {
-        [&text[..text.floor_char_boundary(16)], "…"].concat()
-    } else {
-        text.into()
-    }
+    excerpt(text, if text.len() > limits::COMMAND_WORD_BYTES { 16 } else { limits::COMMAND_WORD_BYTES })
 }
 
 /// Parses a size in bytes, such as `64M`, `1.5 GB` or `512 KiB`. All units are powers of 1024.

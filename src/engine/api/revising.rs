@@ -4,7 +4,9 @@ use std::{fmt, sync::Arc};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 
-use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::MessageRef, words::Words};
+use crate::base::model::{
+    Message, MessageId, Room, limits::NICK_BYTES, links::MessageRef, redaction::excerpt, words::Words,
+};
 
 /// A request to reply to, edit or delete a message. The node receives it twice: first to find the message, and
 /// then to send the change.
@@ -97,7 +99,7 @@ impl fmt::Display for MessageSelector {
             MessageSelector::Latest => Ok(()),
             MessageSelector::Id(id) => f.write_str(&HEXLOWER_PERMISSIVE.encode(id)),
             MessageSelector::Word(word, _) | MessageSelector::Part(word, _) => {
-                write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " "))
+                f.write_str(&excerpt(&word.replace(char::is_control, " "), NICK_BYTES))
             }
         }
     }

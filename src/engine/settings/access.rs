@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::{ConfigError, at_most};
 use crate::base::{
     features,
-    model::{limits::PEER_ID_CHARS, spelling},
+    model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling},
 };
 
 /// Maximum number of peers in each of `--allow` and `--deny`. A configuration file has room for some more.
@@ -29,8 +29,8 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
 pub(crate) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), LISTED_PEERS)?;
     let peer = |value: &String| {
-        let quoted = || value.chars().take(PEER_ID_CHARS).collect();
-        spelling::peer(value).ok_or_else(|| ConfigError::Peer { option, value: quoted() })
+        spelling::peer(value)
+            .ok_or_else(|| ConfigError::Peer { option, value: excerpt(value, PEER_ID_CHARS) })
     };
     values.iter().map(peer).collect()
 }

@@ -25,6 +25,7 @@ use crate::{
             Nick, PeerName,
             limits::{NICK_BYTES, PEER_ID_CHARS},
             names::look_of,
+            redaction::excerpt,
             spelling,
         },
     },
@@ -272,7 +273,7 @@ pub(crate) fn name(word: &str) -> Result<Nick, String> {
     if is_valid && let Ok(name) = word.parse() {
         return Ok(name);
     }
-    let word = word.chars().take(PEER_ID_CHARS).collect::<String>();
+    let word = excerpt(word, PEER_ID_CHARS);
     let max_bytes = NICK_BYTES;
     Err(format!(
         "'{word}' cannot be the name of a contact: use one word of up to {max_bytes} letters, digits and -_."

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
-use crate::base::model::{PeerName, Room, limits, spelling};
+use crate::base::model::{PeerName, Room, limits, redaction::excerpt, spelling};
 
 /// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it
 /// cannot have a permission.
@@ -59,7 +59,7 @@ impl FromStr for Grantee {
             (None, Ok(PeerName::Id(peer))) => Some(Grantee::Peer(peer)),
             (None, _) => None,
         };
-        grantee.ok_or_else(|| GranteeError(text.chars().take(limits::PEER_ID_CHARS).collect()))
+        grantee.ok_or_else(|| GranteeError(excerpt(text, limits::PEER_ID_CHARS)))
     }
 }
 

@@ -249,6 +249,25 @@ fn a_bad_line_is_refused_with_its_place_and_a_remedy() {
 }
 
 #[test]
+#[cfg(feature = "default")]
+fn no_error_in_a_file_quotes_a_password() {
+    let dir = Dir::new();
+    let password = crate::secrets::Planted::password(&mut fastrand::Rng::with_seed(1));
+    for form in
+        ["@", "eve:@", "eve @", "eve @:x", "eve=@:", "'eve' '@:'", "eve\t@:", "user ada @", "password @"]
+    {
+        let file = dir.file("bad", form.replace('@', &password.input), 0o600);
+        let users = dir.file("users", ADA, 0o600);
+        for options in [&["--mqtt-users", &file][..], &["--mqtt-users", &users, "--mqtt-acl", &file]] {
+            let broker = ["run", "--check", "--mqtt", "127.0.0.1:1883", "--mqtt-room", "den"];
+            let ended = finish(&dir, &[&broker, options].concat());
+            assert!(ended.code == Some(2) && ended.stderr.contains("line 1"), "{ended:?}");
+            password.assert_absent(&ended.stderr);
+        }
+    }
+}
+
+#[test]
 fn a_denial_has_to_apply_to_a_user_but_a_removed_user_may_keep_its_lines() {
     let dir = Dir::new();
     let users = dir.file("users", ADA, 0o600);

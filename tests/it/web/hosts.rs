@@ -95,11 +95,10 @@ fn the_port_takes_peers_only_from_a_page_under_an_allowed_name() {
 
 #[test]
 fn a_wrong_name_is_quoted() {
-    for (value, part) in [("https://pi/chat", "without a path"), ("pi.local", "needs --web")] {
+    for (value, part) in
+        [("https://pi/chat", "'https://pi/…' is neither"), ("pi.local", "'pi.local' needs --web")]
+    {
         let ended = finish(&Dir::new(), &["run", "--check", "--web-host", value]);
-        assert!(
-            ended.code == Some(2) && ended.stderr.contains(value) && ended.stderr.contains(part),
-            "{ended:?}"
-        );
+        assert!(ended.code == Some(2) && ended.stderr.contains(part), "{ended:?}");
     }
 }

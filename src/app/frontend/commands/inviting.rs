@@ -121,7 +121,7 @@ fn revoke_one(fields: &Fields) -> Result<Command, BadLine> {
     let text = fields.text("invitation")?.trim();
     let id_from_invitation_text = || invitation_id(&text.parse::<Invitation>().ok()?.secret?).ok();
     let id = InvitationId::parse(text).or_else(id_from_invitation_text).ok_or_else(|| {
-        let text = quote(&Invitation::hide_secrets(text));
+        let text = quote(text);
         let why = format!("'{text}' is no invitation to a private room; give its whole text, or its ID from 'warren members'");
         BadLine::new("bad_value", why)
     })?;

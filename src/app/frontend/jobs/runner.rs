@@ -75,7 +75,7 @@ use crate::{
     },
     base::{
         files::os_text,
-        model::{limits::PEER_ID_CHARS, spelling},
+        model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling},
         mutex::Mutex,
         on_thread,
         signals::Signals,
@@ -90,8 +90,8 @@ const _: () = assert!(matches!(INIT_ARGUMENT.as_bytes(), JOB_INIT_ARGUMENT));
 /// Default size of the cache. It holds the debug builds of the tests of a large workspace.
 const CACHE_BYTES: u64 = 1 << 30;
 
-/// Maximum length of a job's command in the log.
-const LOGGED_COMMAND_BYTES: usize = 200;
+/// Maximum length of a job's program in the log.
+const LOGGED_PROGRAM_CHARS: usize = 200;
 
 /// How long the last job's folder is kept without a further job. The tests of one run follow each other closely.
 const SPARE_TIME: Duration = Duration::from_secs(30);
@@ -348,18 +348,14 @@ fn describe_exit(exit: &Exit) -> String {
     }
 }
 
-/// Returns a job's command line for the log.
+/// Returns the name of a job's program for the log. Its arguments may have passwords, so they are left out.
 fn describe(job: &Job) -> String {
-    let mut words = match job.files.first() {
-        Some(program) if !job.is_shell => program.path.clone(),
+    match job.files.first() {
+        Some(program) if !job.is_shell => {
+            excerpt(&String::from_utf8_lossy(&program.path), LOGGED_PROGRAM_CHARS)
+        }
         _ => "sh".into(),
-    };
-    for argument in &job.arguments {
-        words.push(b' ');
-        words.extend(argument);
     }
-    words.truncate(LOGGED_COMMAND_BYTES);
-    String::from_utf8_lossy_owned(words)
 }
 
 /// Starts a thread that ends the running job and this process at SIGINT, SIGTERM or SIGHUP.

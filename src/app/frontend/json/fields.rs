@@ -18,7 +18,8 @@ use crate::{
         base64, features, files,
         model::{
             Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
-            cursor::Cursor, limits::COMMAND_WORD_BYTES, roster_name::RosterName, spelling,
+            cursor::Cursor, limits::COMMAND_WORD_BYTES, redaction::excerpt, roster_name::RosterName,
+            spelling,
         },
     },
     engine::{
@@ -373,9 +374,5 @@ fn bad_value(name: &str, word: &str, why: &str) -> BadLine {
 /// Truncates a text for quoting in an error. The messages of tinyjson fit, unless they quote a value.
 pub(in crate::app::frontend) fn quote(word: &str) -> String {
     const MAX_CHARS: usize = 120;
-    let mut short: String = word.chars().take(MAX_CHARS).collect();
-    if short.len() < word.len() {
-        short.push('…');
-    }
-    short
+    excerpt(word, MAX_CHARS)
 }

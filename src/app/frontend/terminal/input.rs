@@ -22,7 +22,7 @@ use crate::{
     },
     base::{
         features,
-        model::{Collector, Invitation, Room, limits::TEXT_BYTES},
+        model::{Collector, Invitation, Room, limits::TEXT_BYTES, redaction::hide_secrets},
         text_input::NOT_TEXT,
         timeout::timeout,
     },
@@ -90,6 +90,7 @@ impl Input {
 
     /// Records that a line has failed, and returns the text to show.
     pub(super) fn on_failed(&self, line_number: usize, why: &str) -> String {
+        let why = hide_secrets(why);
         let Some(pipe) = self.pipe() else { return format!("! {why}") };
         pipe.on_failed(line_number);
         format!("! {why} (line {line_number})")

@@ -3,7 +3,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::base::model::{limits, spelling};
+use crate::base::model::{limits, redaction::excerpt, spelling};
 
 /// Maximum lifetime of an invitation, in years of 365 days. An invitation that is built into a device's
 /// system image thus outlasts that image. The expiry still fits the 32 bits of seconds that the room's notice
@@ -73,8 +73,8 @@ impl FromStr for Lifetime {
     fn from_str(text: &str) -> Result<Self, String> {
         spelling::time(text, 0).and_then(|time| Lifetime::new(time.as_secs())).ok_or_else(|| {
             format!(
-                "'{text:.0$}' is no time for an invitation; give one from 1s to {1}y with its unit, as 10min, 2d or 1y{2}",
-                limits::PEER_ID_CHARS,
+                "'{0}' is no time for an invitation; give one from 1s to {1}y with its unit, as 10min, 2d or 1y{2}",
+                excerpt(text, limits::PEER_ID_CHARS),
                 INVITATION_YEARS,
                 spelling::ambiguity_of_time(text)
             )

@@ -1,6 +1,5 @@
 //! Finds invitations that were pasted from an email: wrapped over lines, quoted with `>`, or surrounded by
-//! other text. This serves both to join with such an invitation, and to keep its secret out of messages and
-//! logs.
+//! other text. This serves both to join with such an invitation, and to keep its secret out of messages.
 //!
 //! The secret is in base64url. Its first byte is a role from 0 to 3, so it always begins with `A`.
 //!
@@ -20,9 +19,6 @@ use crate::base::{
 
 /// Number of characters in a secret.
 const SECRET_CHARS: usize = 72;
-
-/// Minimum number of consecutive characters after a `#` that are hidden as possibly being most of a secret.
-const MIN_HIDDEN_CHARS: usize = 40;
 
 /// Minimum length of a wrapped line other than the last: 20 columns, less the four of the quote marks `> > `.
 const MIN_LINE_CHARS: usize = 16;
@@ -157,38 +153,8 @@ pub(super) fn has_secret(text: &str) -> bool {
     secret_end(&squeezed, 0).is_some()
 }
 
-/// Replaces each secret with an ellipsis, including wrapped secrets and truncated ones after a `#`.
-pub(super) fn hide(text: &str) -> String {
-    let mut hidden = String::new();
-    let mut rest = text;
-    // Whether only fillers have come since the last `#`.
-    let mut follows_hash_sign = false;
-    while let Some(first) = rest.chars().next() {
-        // The number of bytes at the start of `rest` that are replaced. With 0, one character is copied.
-        let mut secret_bytes = if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_CHARS {
-            base64url_length(rest)
-        } else {
-            0
-        };
-        if first == 'A' {
-            // After a `#`, even an incomplete secret is hidden if it starts like one, or if the `?p` of a
-            // private invitation came earlier.
-            let (word, length) = secret_letters(rest);
-            let looks_like_secret = starts_like_secret(word.as_bytes()) && word.len() >= MIN_LINE_CHARS;
-            let may_be_truncated_secret = follows_hash_sign && (looks_like_secret || hidden.contains("?p"));
-            if is_secret(&word) || may_be_truncated_secret {
-                secret_bytes = secret_bytes.max(length);
-            }
-        }
-        hidden.push(if secret_bytes == 0 { first } else { '…' });
-        rest = &rest[secret_bytes.max(first.len_utf8())..];
-        follows_hash_sign = first == '#' || (follows_hash_sign && is_filler(first));
-    }
-    hidden
-}
-
 /// Whether a text looks like further lines of an invitation, rather than an ordinary chat message.
-pub(crate) fn is_fragment(text: &str) -> bool {
+fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
     // Whether the text is indented, quoted, or as long as a wrapped line.
     let is_marked = line.len() < text.len() || text.len() >= MIN_LINE_CHARS;
@@ -301,26 +267,6 @@ fn is_secret(word: &str) -> bool {
     let bytes = if word.len() == SECRET_CHARS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
     parts.is_some_and(|(payload, checksum)| sha256_of_secret(payload).starts_with(checksum))
-}
-
-/// Collects the characters of a possible secret at the start of a text, skipping fillers. Also returns the
-/// offset after the last of them.
-fn secret_letters(text: &str) -> (String, usize) {
-    let mut word = String::new();
-    let mut end = 0;
-    let mut previous = ' ';
-    for (at, c) in text.char_indices() {
-        // An error message may quote a line break as `\n`, so a backslash and the next character are skipped.
-        if !(is_filler(c) || c == '\\' || previous == '\\') {
-            if word.len() == SECRET_CHARS || base64url_length(&text[at..at + c.len_utf8()]) == 0 {
-                break;
-            }
-            word.push(c);
-            end = at + 1;
-        }
-        previous = c;
-    }
-    (word, end)
 }
 
 #[cfg(test)]

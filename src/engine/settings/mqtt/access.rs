@@ -193,35 +193,30 @@ fn read_file<T>(
         .map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))
 }
 
-/// Parses the password file.
+/// Parses the password file. Any part of a wrong line may be a password, so an error names the line by its number.
 fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
     let mut names = BTreeSet::new();
     for (number, line) in entries(text) {
-        // The error must not quote the line, which may have a password.
         let Some((name, hash)) = line.split_once(':') else {
             return Err(format!("line {number} has no colon between the name and the hash"));
         };
         let name = name.trim();
         if name.starts_with(is_quote) {
-            return Err(format!(
-                "line {number}: the quotes would be a part of the user name {name}; remove them"
-            ));
+            return Err(format!("line {number}: the quotes would be a part of the user name; remove them"));
         }
         if name.contains(is_invisible) {
-            return Err(format!(
-                "line {number}: the user name {name:?} has an invisible character; type it again"
-            ));
+            return Err(format!("line {number}: the user name has an invisible character; type it again"));
         }
         if !names.insert(name) {
             return Err(format!(
-                "line {number}: '{name}' has a password in an earlier line; remove one of them"
+                "line {number}: its user has a password in an earlier line; remove one of them"
             ));
         }
         let hash = without_comment(hash);
         // Further fields after another colon are ignored.
         let hash = hash.split(':').next().unwrap_or(hash).trim();
-        // The error must not quote the hash, which may be a password.
         access.users.push(parse_user(name, hash).ok_or_else(|| {
+            let name = if is_one_name(name) { name } else { "NAME" };
             format!(
                 "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
                  '{name}' again: mosquitto_passwd -H sha512-pbkdf2 '{path}' '{name}'",
@@ -230,6 +225,11 @@ fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), St
         })?);
     }
     if access.users.is_empty() { Err("it has no user; use mosquitto_passwd".into()) } else { Ok(()) }
+}
+
+/// Whether a text is a single name, which no password follows, so that an error may quote it.
+fn is_one_name(text: &str) -> bool {
+    text.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }
 
 /// Parses one entry of the password file. See [`MqttUser`] for the format.

@@ -7,7 +7,7 @@ use std::{fs::File, io::Write, sync::OnceLock};
 
 use crate::{
     app::frontend::{ctl::CtlError, json::Object},
-    base::{files::os_text, model::Invitation, mutex::Mutex, standard_streams::print_error},
+    base::{files::os_text, model::redaction::hide_secrets, mutex::Mutex, standard_streams::print_error},
 };
 
 /// The file of `--report`. It is global, since a process runs only one command.
@@ -23,7 +23,7 @@ pub(super) fn report_to(path: &str) -> Result<(), CtlError> {
 
 /// Prints one message.
 pub(in crate::app::frontend::jobs) fn print(message: &str) {
-    let text = Invitation::hide_secrets(&os_text::shown(message)).to_string();
+    let text = hide_secrets(&os_text::shown(message));
     if !report(Object::event("notice").text("message", &text)) {
         print_error(message);
     }

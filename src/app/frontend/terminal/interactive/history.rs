@@ -18,7 +18,7 @@ use crate::{
         files,
         limits::DISK_PATIENCE,
         logs,
-        model::Invitation,
+        model::redaction::hide_keys,
     },
     engine::api::{Event, Handle, Item},
 };
@@ -143,14 +143,14 @@ impl LineHistory {
         Some(kept.iter().map(|line| (*line).to_owned()).collect())
     }
 
-    /// Appends a line to the file, and ignores errors. Skips multi-line pastes, lines with the secret of an
-    /// invitation, and commands that may quote a withdrawn text.
+    /// Appends a line to the file, and ignores errors. Skips multi-line pastes, lines with a key or a code,
+    /// and commands that may quote a withdrawn text.
     pub(super) fn append(&self, line: &str) {
         let line = line.trim_end_matches('\n');
         if line.trim().is_empty() || line.contains('\n') {
             return;
         }
-        if may_quote_own_message(line) || Invitation::hide_secrets(line) != line {
+        if may_quote_own_message(line) || hide_keys(line) != line {
             return;
         }
         if let Some(path) = self.path.clone() {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::base::model::redaction::hide_secrets;
 use crate::{base::base64::encode_url, tests::effort};
 
 const ADDRESSES: &str = "a=BMCoTQIGuAWlAycAJQgCEiED610aDgfSHFIUjTCXb8o6i9swuFKyubl1fpsJuI9VTVo\
@@ -109,7 +110,7 @@ fn an_invitation_that_is_encoded_twice_is_refused_and_its_secret_hidden() {
     for line in [format!("warren:family?p&{ADDRESSES}#{secret}"), "warren:family".into()] {
         let text = escaped(&line).replace('%', "%25");
         assert!(Invitation::is_meant(&text) && text.parse::<Invitation>().is_err(), "{text}");
-        assert!(!has_part(&Invitation::hide_secrets(&text), &secret));
+        assert!(!has_part(&hide_secrets(&text), &secret));
     }
 }
 
@@ -204,12 +205,12 @@ fn errors_and_logs_have_no_part_of_a_wrapped_secret() {
         let first = lines.iter().position(|line| line.contains('#')).expect("a secret");
         let cut = &all[..all.find('#').expect("a secret") + 30];
         for text in [&all, cut, &all.escape_debug().to_string(), &lines[first..].concat(), secret] {
-            let hidden = Invitation::hide_secrets(&format!("'{text}' is wrong"));
+            let hidden = hide_secrets(&format!("'{text}' is wrong"));
             assert!(!has_part(&hidden, secret) && hidden.ends_with("' is wrong"), "{hidden}");
         }
     });
     let harmless = "not in room '#Android'; A peer said #1";
-    assert_eq!(Invitation::hide_secrets(harmless), harmless);
+    assert_eq!(hide_secrets(harmless), harmless);
 }
 
 #[test]
@@ -221,7 +222,7 @@ fn any_texts_are_taken() {
         let text: String = (0..random.usize(..12)).map(|_| parts[random.usize(..parts.len())]).collect();
         let found = collector.feed(&text, random.bool(), Instant::now());
         assert!(found.is_none_or(|found| !found.contains(is_filler)));
-        assert!(!Invitation::has_secret(&Invitation::hide_secrets(&text)));
+        assert!(!Invitation::has_secret(&hide_secrets(&text)));
         assert!(text.parse::<Invitation>().ok().is_none_or(|invitation| invitation.secret.is_none()));
     }
 }

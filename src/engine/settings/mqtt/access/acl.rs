@@ -3,7 +3,7 @@
 //! mosquitto takes nearly any text as a topic, so a slip in a `deny` line silently denies nothing. This parser
 //! refuses the lines that cannot work as they were meant.
 
-use super::{AclLine, MqttUser};
+use super::{AclLine, MqttUser, is_one_name};
 use crate::base::{
     model::{Pattern, is_invisible, roster_name::are_alike, spelling::is_quote},
     text_input::{entries, without_comment},
@@ -15,7 +15,6 @@ const SYNTAX: &str =
 /// Parses the file. A `user` line applies to the `topic` lines after it. `users` are those of the password
 /// file, if there is one.
 pub(super) fn parse(text: &str, users: &[MqttUser]) -> Result<Vec<AclLine>, String> {
-    let refusal = |number: usize, line: &str, why: &str| format!("line {number}, '{line}': {why}");
     let mut rules = Vec::new();
     // The number and the text of the line of each rule.
     let mut sources = Vec::new();
@@ -52,6 +51,19 @@ pub(super) fn valid_rules(text: &str, users: &[MqttUser]) -> Vec<AclLine> {
         }
     }
     rules
+}
+
+/// Returns the error for a line. It quotes only a rule or a user's name, since any other line may be meant for the
+/// password file.
+fn refusal(number: usize, line: &str, why: &str) -> String {
+    let (word, rest) = first_word(line);
+    let word = word.to_ascii_lowercase();
+    let is_rule = matches!(word.trim_end_matches('s'), "topic" | "pattern");
+    if is_rule || (word == "user" && is_one_name(rest)) {
+        format!("line {number}, '{line}': {why}")
+    } else {
+        format!("line {number}: {why}")
+    }
 }
 
 /// Returns the name in a `user` line. A name that the password file lacks is accepted, since the user may
