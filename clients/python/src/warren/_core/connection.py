@@ -9,6 +9,7 @@ from contextlib import suppress
 from ..errors import AccessDeniedError, NodeUnavailableError, TooManyClientsError, WarrenError
 from . import limits, protocol
 from .protocol import Json
+from .redaction import shown
 from .runtime import Runtime
 from .timing import Deadline
 
@@ -64,11 +65,12 @@ class Connection:
         except OSError as error:
             connection.close()
             if isinstance(error, PermissionError):
-                raise AccessDeniedError(f"cannot open '{path}'; run this program as the node's user") from error
+                raise AccessDeniedError(f"cannot open '{shown(path)}'; run this program as the node's user") from error
             if isinstance(error, BlockingIOError):
-                raise TooManyClientsError(f"the node at '{path}' accepts no clients now; try again later") from error
+                text = f"the node at '{shown(path)}' accepts no clients now; try again later"
+                raise TooManyClientsError(text) from error
             reason = error.strerror or error
-            raise NodeUnavailableError(f"no node at '{path}' ({reason}); start one with 'warren up'") from error
+            raise NodeUnavailableError(f"no node at '{shown(path)}' ({reason}); start one with 'warren up'") from error
         return connection
 
     def close(self) -> None:

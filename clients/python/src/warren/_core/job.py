@@ -14,6 +14,7 @@ from ..models import JobResult
 from . import limits, protocol
 from .node import Node
 from .protocol import Json
+from .redaction import shown
 
 StrPath = str | os.PathLike[str]
 
@@ -43,9 +44,9 @@ def options(
     words += [f"--fetch={path}" for path in _words(fetch)]
     for name, value in (env or {}).items():
         if not isinstance(name, str) or not isinstance(value, str):
-            raise TypeError(f"the name and the value of the variable {name!r} must be strings")
+            raise TypeError(f"the name and the value of the variable '{shown(name)}' must be strings")
         if "=" in name:
-            raise InvalidArgumentError(f"'{name}' is not the name of a variable; leave out the '='")
+            raise InvalidArgumentError(f"'{shown(name)}' is not the name of a variable; leave out the '='")
         words.append(f"--env={name}={value}")
     for option, text in (("--on=", on), ("--room=", room)):
         if text is not None:

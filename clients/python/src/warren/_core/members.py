@@ -6,6 +6,7 @@ from ..models import Member, MemberChange
 from . import protocol
 from .node import EventLink, Node
 from .protocol import Json
+from .redaction import shown
 from .resource import Resource
 from .timing import Deadline
 
@@ -29,7 +30,7 @@ class MemberWatch(Resource):
         self._link.retries = True
 
     async def next_change(self, timeout: float | None) -> MemberChange:
-        deadline = Deadline(timeout, f"a change of the members of '{self._room}'")
+        deadline = Deadline(timeout, f"a change of the members of '{shown(self._room)}'")
         with self.sole_reader():
             while not self._changes:
                 self._handle(await self._link.next_event(deadline))

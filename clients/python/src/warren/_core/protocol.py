@@ -9,6 +9,7 @@ from typing import Any
 from .. import errors
 from ..models import Device, Fault, Gap, Member, Message
 from . import limits
+from .redaction import shown
 
 # A command, an answer or an event.
 Json = dict[str, Any]
@@ -136,7 +137,7 @@ def members_from(answer: Json, room: str) -> list[Member]:
     for entry in answer["rooms"]:
         if entry["room"] == room:
             return [member_from(member) for member in entry["members"]]
-    raise errors.NotInRoomError(f"the node is not in '{room}'; join it with 'warren join'", "not_in_room")
+    raise errors.NotInRoomError(f"the node is not in '{shown(room)}'; join it with 'warren join'", "not_in_room")
 
 
 def device_from(entry: Json) -> Device:

@@ -23,6 +23,7 @@ from . import limits, protocol
 from .connection import Connection, ConnectionLostError
 from .node import Node
 from .protocol import Json
+from .redaction import shown
 from .timing import Backoff, Deadline
 from .turns import Turns
 
@@ -45,7 +46,7 @@ def at_peer(peer: str, service: str) -> Target:
     # Without a peer, the node would choose any device.
     if not isinstance(peer, str):
         raise TypeError(f"a peer must be a string, not {type(peer).__name__}")
-    return Target(_begin_head({"service": service, "peer": peer}), f"'{service}' at {peer}", False)
+    return Target(_begin_head({"service": service, "peer": peer}), f"'{shown(service)}' at {shown(peer)}", False)
 
 
 def at_any_device(service: str, tags: str | Iterable[str], room: str | None) -> Target:
@@ -55,7 +56,7 @@ def at_any_device(service: str, tags: str | Iterable[str], room: str | None) -> 
 @functools.lru_cache(limits.CACHED_LINES)
 def _at_any_device(service: str, tags: tuple[str, ...], room: str | None) -> Target:
     head = _begin_head({"service": service, "tags": tags, "room": room, "progress": True})
-    return Target(head, f"'{service}'", True)
+    return Target(head, f"'{shown(service)}'", True)
 
 
 def _begin_head(fields: Json) -> bytes:

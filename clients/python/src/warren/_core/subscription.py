@@ -11,6 +11,7 @@ from .cursor import Cursor, merge
 from .download import Download
 from .node import EventLink, Node, log
 from .protocol import Json
+from .redaction import shown
 from .resource import Resource
 from .timing import Deadline
 
@@ -43,7 +44,8 @@ class Subscription(Resource):
         cursor, wants_more_retained, read_ids = (cursor or "").partition(_READ_RETAINED)
         self._cursor = Cursor(cursor) if cursor else None
         if since is not None and not isinstance(since, numbers.Real):
-            raise TypeError(f"since={since!r} is not a time; give seconds since 1970, such as time.time() - 3600")
+            advice = "give seconds since 1970, such as time.time() - 3600"
+            raise TypeError(f"since={shown(repr(since))} is not a time; {advice}")
         self._since = since
         self._late = late
         self._callback = callback
@@ -81,7 +83,7 @@ class Subscription(Resource):
     async def next_message(self, timeout: float | None) -> Message:
         if self._callback:
             raise RuntimeError("this subscription passes its messages to a callback; subscribe without one to read")
-        deadline = Deadline(timeout, f"a message in '{self._path}'")
+        deadline = Deadline(timeout, f"a message in '{shown(self._path)}'")
         while isinstance(item := await self._next_item(deadline), Gap):
             if self._on_gap is None:
                 raise GapError(item)
