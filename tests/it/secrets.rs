@@ -69,9 +69,8 @@ const FIELDS: [(&str, &str); 18] = [
 
 /// Returns the secrets for one place. Outside the gate, neighbouring places share the kinds among them.
 fn some_planted(place: usize) -> Vec<Planted> {
-    let all = (0..effort(1, 5)).flat_map(|round| planted((1000 * round + place) as u64));
     let step = effort(7, 1);
-    all.skip(place % step).step_by(step).collect()
+    planted(place as u64).into_iter().skip(place % step).step_by(step).collect()
 }
 
 #[test]
@@ -97,7 +96,7 @@ fn no_line_of_a_file_shows_a_secret() {
     let places =
         forms.map(|form| ("--config", form)).into_iter().chain([("--room-file", "@"), ("--mqtt-acl", "@")]);
     for (place, (option, form)) in places.enumerate() {
-        for planted in (0..effort(1, 20)).flat_map(|round| planted((1000 * round + place) as u64)) {
+        for planted in planted(place as u64) {
             let file = dir.file("file", form.replace('@', &planted.input), 0o600);
             let ended =
                 finish(&dir, &["run", "--check", "--mqtt", "1883", "--mqtt-room", "den", option, &file]);

@@ -49,11 +49,6 @@ struct Word<'a> {
 pub(super) fn mark(text: &str, is_hidden: &mut [bool]) {
     mark_invitations(text, is_hidden);
     let words = words(text);
-    for run in words.chunk_by(|_, next| next.is_attached()) {
-        if is_key(run) {
-            mark_words(run, is_hidden);
-        }
-    }
     for first in 0..words.len() {
         for count in 2..=CODE_WORDS {
             if let Some(groups) = words.get(first..first + count)
@@ -63,14 +58,22 @@ pub(super) fn mark(text: &str, is_hidden: &mut [bool]) {
             }
         }
     }
+    let runs = Vec::from_iter(words.chunk_by(|_, next| next.is_attached()));
+    for run in &runs {
+        if is_key(run) || run.iter().any(|word| is_hidden[word.start]) {
+            mark_words(run, is_hidden);
+        }
+    }
     // Damage and line breaks leave pieces that are too short to be recognised by themselves.
-    for [left, right] in words.array_windows().chain(words.array_windows().rev()) {
-        let ends_quotation = right.gap.contains('\'') && right.gap.contains(' ');
-        for [key, neighbour] in [[left, right], [right, left]] {
-            if is_hidden[key.start] && (right.is_attached() || !(ends_quotation || neighbour.is_ordinary())) {
-                is_hidden[neighbour.start..neighbour.end()].fill(true);
-                if right.is_attached() || right.gap.contains(' ') {
-                    is_hidden[left.end()..right.start].fill(true);
+    for &[left, right] in runs.array_windows().chain(runs.array_windows().rev()) {
+        let (Some(last), Some(first)) = (left.last(), right.first()) else { continue };
+        let ends_quotation = first.gap.contains('\'') && first.gap.contains(' ');
+        for (key, neighbour) in [(left, right), (right, left)] {
+            let is_beside_key = !ends_quotation && key.iter().any(|word| is_hidden[word.start]);
+            if is_beside_key && !neighbour.iter().all(Word::is_ordinary) {
+                mark_words(neighbour, is_hidden);
+                if first.gap.contains(' ') {
+                    is_hidden[last.end()..first.start].fill(true);
                 }
             }
         }
