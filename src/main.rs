@@ -9,11 +9,16 @@ use std::process::ExitCode;
 
 use warren::entry::{self, EDITOR, EXEC, PAIRING, PRIVATE};
 
-use crate::app::process::{children, crash, heap, hidden_arguments, os_text, paging, sockets, time_zone};
+use crate::app::process::{
+    children, crash, guard, heap, hidden_arguments, os_text, paging, sockets, time_zone,
+};
 
 fn main() -> ExitCode {
     if EXEC.is_built && std::env::args_os().skip(1).eq([entry::INIT_ARGUMENT]) {
         return entry::run_init(&children::INIT_CALLS);
+    }
+    if EXEC.is_built && std::env::args_os().skip(1).eq([entry::GUARD_ARGUMENT]) {
+        return entry::run_guard(&guard::CALLS);
     }
     if cfg!(target_arch = "mips") {
         // Turn off the kernel's read-ahead of the program's code. On a router that is short of memory, those

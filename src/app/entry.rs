@@ -12,7 +12,7 @@ use argh::CommandInfoWithArgs;
 
 pub use crate::{
     app::frontend::{
-        jobs::{INIT_ARGUMENT, InitCalls, run_init},
+        jobs::{GUARD_ARGUMENT, GuardCalls, INIT_ARGUMENT, InitCalls, run_guard, run_init},
         local_time::set_offset,
     },
     base::{

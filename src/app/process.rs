@@ -3,6 +3,7 @@
 
 pub(crate) mod children;
 pub(crate) mod crash;
+pub(crate) mod guard;
 pub(crate) mod heap;
 pub(crate) mod hidden_arguments;
 pub(crate) mod paging;

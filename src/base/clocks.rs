@@ -45,6 +45,20 @@ impl SteadyClock {
     }
 }
 
+/// Measures the time since its start, including the time for which the machine has slept.
+pub(crate) struct Stopwatch(SteadyClock);
+
+impl Stopwatch {
+    pub(crate) fn start(now: Instant) -> Self {
+        Stopwatch(SteadyClock::new(0, now))
+    }
+
+    pub(crate) fn elapsed(&mut self, now: Instant) -> Duration {
+        self.0.on_wake(now);
+        Duration::from_millis(self.0.at(now).unsigned_abs())
+    }
+}
+
 /// Returns the machine's uptime in milliseconds, rounded down to whole seconds.
 fn uptime() -> Option<Steady> {
     let seconds: u64 = files::system_text("/proc/uptime").split_once('.')?.0.parse().ok()?;

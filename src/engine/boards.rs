@@ -91,9 +91,11 @@ impl Boards {
                 self.idle_at = None;
             }
             BoardEvent::JobEnded => self.idle_at = Some(now + BUSY_LINGER),
-            BoardEvent::HoldTaken(hold) => self.availability.take(hold, now),
-            BoardEvent::HoldResumed(hold, age) => self.availability.renew(hold, age, now),
-            BoardEvent::HoldRenewed(hold) => self.availability.renew(hold, Duration::ZERO, now),
+            BoardEvent::HoldTaken { hold, known_limit } => self.availability.take(hold, known_limit, now),
+            BoardEvent::HoldResumed { hold, age, known_limit } => {
+                self.availability.resume(hold, age, known_limit, now);
+            }
+            BoardEvent::HoldRenewed(hold) => self.availability.renew(hold, now),
             BoardEvent::HoldReleased(hold) => self.availability.release(hold),
             BoardEvent::WorkGiven(service, peer) => self.failures.on_given(service, peer, now),
             BoardEvent::WorkEnded { service, peer, has_failed_at_once } => {

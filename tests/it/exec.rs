@@ -7,6 +7,7 @@ mod confinement;
 mod disks;
 mod endings;
 mod files;
+mod held_processes;
 mod holders;
 mod holds;
 mod permissions;

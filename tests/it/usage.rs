@@ -325,7 +325,10 @@ fn bash_completes_commands_options_and_values() {
         r#"source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _warren; echo "${COMPREPLY[*]}""#;
     for (words, proposed) in [
         (&["se"][..], "send-file send search serve"),
-        (&["ctl", "--control", "status", "re"], "reply revoke rename recovery-code recover remove reload"),
+        (
+            &["ctl", "--control", "status", "re"],
+            "reply revoke release rename recovery-code recover remove reload",
+        ),
         (&["run", "--web", "127.0.0.1", ":", "80", "--dh"], "--dht"),
         (&["run", "--dht", "=", "p"], "private public"),
         (&["run", "--nick", ""], ""),

@@ -7,6 +7,7 @@ mod devices;
 mod edits;
 mod ephemeral_members;
 mod family_relay;
+mod holds;
 mod holes;
 mod invitations;
 mod late_messages;

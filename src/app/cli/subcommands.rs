@@ -652,7 +652,7 @@ node_arguments! {
 
 node_arguments! {
     /// Keep one board while a command runs on this machine. Each 'warren exec' inside uses that board, also after its
-    /// reboot. The exit code is the command's, or 124 or 125 if the hold ends first.
+    /// reboot. The command's processes are stopped when the hold ends. The exit code is the command's, or 124 or 125 if the hold ends first.
     struct Hold = subcommand("hold").in_group(Group::Machines).needs(features::EXEC);
 
     /// hold this board

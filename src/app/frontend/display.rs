@@ -514,6 +514,7 @@ mod tests {
                 mainline: Some(Box::new(dht)),
                 faults: Box::default(),
                 neglected: Box::default(),
+                hold: None,
             },
         );
         let parts = [

@@ -45,8 +45,11 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-pub use self::runner::{INIT_ARGUMENT, InitCalls, run_init};
 pub(crate) use self::{caller::run_program, hold::hold_board, runner::run_jobs};
+pub use self::{
+    hold::{GUARD_ARGUMENT, GuardCalls, run_guard},
+    runner::{INIT_ARGUMENT, InitCalls, run_init},
+};
 
 static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 

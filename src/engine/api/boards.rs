@@ -8,11 +8,20 @@ use libp2p::PeerId;
 
 use crate::{
     base::{
-        model::{PeerName, Room, profile::Profile},
+        model::{Nick, PeerName, Room, profile::Profile},
         store::Written,
     },
     engine::settings::{Service, jobs::TimeLimits},
 };
+
+/// A command of a board's owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BoardCommand {
+    /// Set whether the board refuses new jobs and holds.
+    Drain(bool),
+    /// End the hold on the board.
+    Release,
+}
 
 /// A reservation of a board by `warren hold`. While it lasts, the board runs only the jobs that name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +31,23 @@ pub(crate) struct Hold {
     pub(crate) id: u64,
 }
 
+/// What the owner of a held board is shown.
+#[derive(Clone, Debug)]
+pub(crate) struct HoldStatus {
+    pub(crate) holder: PeerId,
+    pub(crate) name: Option<Nick>,
+    /// The time since the holder's latest heartbeat, or since this node's start.
+    pub(crate) silent_for: Duration,
+    /// The time after which the board is free unless the holder renews its hold.
+    pub(crate) free_in: Duration,
+}
+
 /// Whose jobs this board runs, and for how long.
 #[derive(Debug)]
 pub(crate) struct Terms {
     pub(crate) hold: Option<Hold>,
+    /// Whether the hold is over, and the board only waits for its holder to stop.
+    pub(crate) is_hold_ending: bool,
     /// Whether the board accepts no new callers.
     pub(crate) is_drained: bool,
     pub(crate) limits: TimeLimits,
@@ -47,9 +69,17 @@ pub(crate) struct Suspect {
 pub(crate) enum BoardEvent {
     JobStarted(PeerId),
     JobEnded,
-    HoldTaken(Hold),
+    /// `known_limit` is the `--max-hold-time` that the holder was told, and by which it stops its command.
+    HoldTaken {
+        hold: Hold,
+        known_limit: Option<Duration>,
+    },
     /// The holder has connected again. It also reports the hold's age, which a rebooted board cannot know.
-    HoldResumed(Hold, Duration),
+    HoldResumed {
+        hold: Hold,
+        age: Duration,
+        known_limit: Option<Duration>,
+    },
     /// The holder has shown that it is alive.
     HoldRenewed(Hold),
     HoldReleased(Hold),
@@ -96,6 +126,8 @@ pub(crate) struct Candidate {
     pub(crate) announced: Announced,
     /// Whether the device has announced that it works for another caller than this node.
     pub(crate) is_busy_for_other: bool,
+    /// The name of the peer that the device has announced to work for.
+    pub(crate) caller_name: Option<String>,
     pub(crate) exclusion: Option<Exclusion>,
 }
 

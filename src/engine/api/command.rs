@@ -13,6 +13,7 @@ use libp2p::{Multiaddr, PeerId};
 pub(crate) use self::mode::SendMode;
 use super::{
     Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    boards::{BoardCommand, HoldStatus},
     contacts::{ContactCommand, Holder},
     devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf, PeerAccess},
     filter::SubjectFilter,
@@ -164,8 +165,8 @@ pub(crate) enum Command {
     /// List the members and leaves of one room, or those of all rooms and the contacts. With `asks_peers`, they
     /// are asked what this node may use there.
     Devices { room: Option<Room>, asks_peers: bool },
-    /// Set whether this test board refuses new jobs and holds.
-    Drain(bool),
+    /// Drain or release this test board.
+    Board(BoardCommand),
     /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
     /// Receive the messages and gaps of a room, or of the first room joined, as `Event::At`, at the client's
@@ -301,7 +302,7 @@ impl Command {
                 | Command::Peers
                 | Command::Rooms
                 | Command::Devices { .. }
-                | Command::Drain(_)
+                | Command::Board(_)
                 | Command::History { .. }
                 | Command::Follow { .. }
                 | Command::Confirm { .. }
@@ -396,6 +397,8 @@ pub(crate) enum Answer {
         /// The current problems of the node, the gravest first.
         faults: Box<[ActiveFault]>,
         neglected: Box<Neglected>,
+        /// The hold on this node, if it is a test board.
+        hold: Option<Box<HoldStatus>>,
     },
     /// To `Command::Nat`.
     Nat(NatInfo),

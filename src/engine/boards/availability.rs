@@ -1,6 +1,9 @@
 //! Whether this board is held or drained, and the state file that keeps both over a reboot. This module takes
 //! the time as an argument.
 //!
+//! A hold ends when its holder reports that its command has stopped, or when the command must have stopped (see
+//! [`lease_time`]). The time of day plays no part, and after a start the board counts from the beginning.
+//!
 //! ```text
 //! warren board 1
 //! drained
@@ -17,8 +20,8 @@ use futures::channel::oneshot;
 use crate::{
     base::{faults::FaultList, logs, store::StateFile, text_input},
     engine::{
-        api::boards::{Hold, Terms},
-        settings::jobs::TimeLimits,
+        api::boards::{Hold, HoldStatus, Terms},
+        settings::jobs::{STOP_TIME, TimeLimits, lease_time},
     },
 };
 
@@ -26,12 +29,6 @@ const HEADER: &str = "warren board 1";
 
 /// Maximum size of the file, which has three short lines.
 const FILE_BYTES: u64 = 1024;
-
-/// Time without a heartbeat after which a holder counts as dead. It allows for replacing a broken call.
-const HOLDER_SILENCE: Duration = Duration::from_secs(20);
-
-/// How long after its start a board waits for its holder. The board's network may come up later than its node.
-const HOLDER_RETURN: Duration = Duration::from_secs(60);
 
 pub(crate) struct Availability {
     held: Option<Held>,
@@ -44,11 +41,16 @@ pub(crate) struct Availability {
 
 struct Held {
     hold: Hold,
-    /// The hold had this age at `counted_at`.
+    /// The time of the holder's latest heartbeat, or of this node's start.
+    renewed_at: Instant,
+    /// The hold's age at `renewed_at`.
     age: Duration,
-    counted_at: Instant,
-    /// When the hold ends unless it is renewed.
-    lapses_at: Instant,
+    /// The time limit by which the holder stops its command. A reload changes it only once the holder has called again.
+    known_limit: Option<Duration>,
+    /// When the board is free unless the hold is renewed.
+    free_at: Instant,
+    /// Whether the hold is over, so that it has no more jobs and is not renewed.
+    is_ending: bool,
 }
 
 impl Availability {
@@ -63,8 +65,7 @@ impl Availability {
         };
         for (_, line) in text_input::entries(&text_input::decode(&bytes.unwrap_or_default())) {
             if let Some(hold) = parse_hold(line) {
-                let lapses_at = now + HOLDER_RETURN;
-                availability.held = Some(Held { hold, age: Duration::ZERO, counted_at: now, lapses_at });
+                availability.held = Some(Held::new(hold, Duration::ZERO, None, now));
             } else if line == "drained" {
                 availability.is_drained = true;
             } else if line != HEADER {
@@ -78,7 +79,35 @@ impl Availability {
         let (watcher, outdated) = oneshot::channel();
         self.watcher = Some(watcher);
         let stored = self.file.written();
-        Terms { hold: self.hold(), is_drained: self.is_drained, limits: self.limits, stored, outdated }
+        Terms {
+            hold: self.hold(),
+            is_hold_ending: self.held.as_ref().is_some_and(|held| held.is_ending),
+            is_drained: self.is_drained,
+            limits: self.limits,
+            stored,
+            outdated,
+        }
+    }
+
+    /// Describes the hold, without the holder's name.
+    pub(crate) fn hold_status(&self, now: Instant) -> Option<HoldStatus> {
+        let held = self.held.as_ref()?;
+        Some(HoldStatus {
+            holder: held.hold.holder,
+            name: None,
+            silent_for: now.saturating_duration_since(held.renewed_at),
+            free_in: held.free_at.saturating_duration_since(now),
+        })
+    }
+
+    /// Ends the hold for the board's owner, and returns whether there is one. A holder that is in reach gets the
+    /// time to stop its command. For one that has been silent for that time, the owner vouches.
+    pub(crate) fn revoke(&mut self, now: Instant) -> bool {
+        let Some(held) = &mut self.held else { return false };
+        held.free_at = held.renewed_at + STOP_TIME;
+        self.begin_ending("was released");
+        self.poll(now);
+        true
     }
 
     pub(crate) fn file(&self) -> &StateFile {
@@ -104,26 +133,34 @@ impl Availability {
     }
 
     /// Begins a hold, unless there is one.
-    pub(super) fn take(&mut self, hold: Hold, now: Instant) {
+    pub(super) fn take(&mut self, hold: Hold, known_limit: Option<Duration>, now: Instant) {
         if self.held.is_none() {
             logs::info!("{} holds this board", hold.holder);
-            self.held =
-                Some(Held { hold, age: Duration::ZERO, counted_at: now, lapses_at: now + HOLDER_SILENCE });
+            self.held = Some(Held::new(hold, Duration::ZERO, known_limit, now));
             self.on_change();
         }
     }
 
-    /// Records that the holder is alive, and that its hold has at least this age.
-    pub(super) fn renew(&mut self, hold: Hold, age: Duration, now: Instant) {
+    /// Renews a hold whose holder has called again. The hold has at least this age.
+    pub(super) fn resume(&mut self, hold: Hold, age: Duration, known_limit: Option<Duration>, now: Instant) {
         if let Some(held) = &mut self.held
             && held.hold == hold
+            && !held.is_ending
         {
-            held.age = age.max(held.age.saturating_add(now.saturating_duration_since(held.counted_at)));
-            held.counted_at = now;
-            held.lapses_at = now + HOLDER_SILENCE;
+            let counted_age = held.age.saturating_add(now.saturating_duration_since(held.renewed_at));
+            *held = Held::new(hold, age.max(counted_age), known_limit, now);
+            self.poll(now);
         }
     }
 
+    /// Records a heartbeat.
+    pub(super) fn renew(&mut self, hold: Hold, now: Instant) {
+        if let Some(held) = &self.held {
+            self.resume(hold, Duration::ZERO, held.known_limit, now);
+        }
+    }
+
+    /// Frees the board of a holder whose command has stopped.
     pub(super) fn release(&mut self, hold: Hold) {
         if self.hold() == Some(hold) {
             self.end("has ended");
@@ -132,20 +169,30 @@ impl Availability {
 
     pub(super) fn poll(&mut self, now: Instant) {
         if self.limit_reached_at().is_some_and(|at| at <= now) {
-            self.end("has reached --max-hold-time");
-        } else if self.held.as_ref().is_some_and(|held| held.lapses_at <= now) {
+            self.begin_ending("has reached --max-hold-time");
+        }
+        if self.held.as_ref().is_some_and(|held| held.free_at <= now) {
             self.end("has ended, because its holder is silent");
         }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let lapses_at = self.held.as_ref()?.lapses_at;
-        Some(self.limit_reached_at().map_or(lapses_at, |at| at.min(lapses_at)))
+        let free_at = self.held.as_ref()?.free_at;
+        Some(self.limit_reached_at().map_or(free_at, |at| at.min(free_at)))
     }
 
+    /// Returns when `--max-hold-time` ends a hold that is not yet ending.
     fn limit_reached_at(&self) -> Option<Instant> {
-        let held = self.held.as_ref()?;
-        Some(held.counted_at + self.limits.hold?.saturating_sub(held.age))
+        let held = self.held.as_ref().filter(|held| !held.is_ending)?;
+        Some(held.renewed_at + self.limits.hold?.saturating_sub(held.age))
+    }
+
+    fn begin_ending(&mut self, why: &str) {
+        if let Some(held) = &mut self.held {
+            logs::info!("the hold of {} {why}", held.hold.holder);
+            held.is_ending = true;
+            self.watcher = None;
+        }
     }
 
     fn end(&mut self, how: &str) {
@@ -170,6 +217,13 @@ impl Availability {
     }
 }
 
+impl Held {
+    fn new(hold: Hold, age: Duration, known_limit: Option<Duration>, now: Instant) -> Self {
+        let free_at = now + lease_time(age, known_limit) + STOP_TIME;
+        Held { hold, renewed_at: now, age, known_limit, free_at, is_ending: false }
+    }
+}
+
 fn parse_hold(line: &str) -> Option<Hold> {
     let (holder, id) = line.strip_prefix("hold ")?.split_once(' ')?;
     Some(Hold { holder: holder.parse().ok()?, id: id.parse().ok()? })
@@ -178,21 +232,21 @@ fn parse_hold(line: &str) -> Option<Hold> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::files::TestDir, tests::peer};
+    use crate::{base::files::TestDir, engine::settings::jobs::ABSENCE, tests::peer};
 
     #[test]
-    fn a_hold_outlasts_a_restart_only_for_a_short_time() {
+    fn a_hold_outlasts_a_restart_for_as_long_as_its_holder_waits() {
         let dir = TestDir::new();
         let path = dir.0.join("board");
         let now = Instant::now();
         let hold = Hold { holder: peer(1), id: 7 };
         let mut before = Availability::open(Some(&path), &FaultList::default(), now);
-        before.take(hold, now);
+        before.take(hold, None, now);
         smol::future::block_on(before.file.flush());
         let mut after = Availability::open(Some(&path), &FaultList::default(), now);
-        after.poll(now + HOLDER_SILENCE);
+        after.poll(now + ABSENCE);
         assert_eq!(after.hold(), Some(hold));
-        after.poll(now + HOLDER_RETURN);
+        after.poll(now + ABSENCE + STOP_TIME);
         assert_eq!(after.hold(), None);
         smol::future::block_on(after.file.flush());
     }
@@ -201,11 +255,12 @@ mod tests {
     fn the_time_before_a_reboot_counts_towards_the_limit() {
         let now = Instant::now();
         let hold = Hold { holder: peer(1), id: 7 };
+        let limit = Some(Duration::from_secs(100));
         let mut board = Availability::open(None, &FaultList::default(), now);
-        board.set_limits(TimeLimits { job: None, hold: Some(Duration::from_secs(100)) });
-        board.take(hold, now);
-        board.renew(hold, Duration::from_secs(99), now);
-        board.renew(hold, Duration::ZERO, now);
+        board.set_limits(TimeLimits { job: None, hold: limit });
+        board.take(hold, limit, now);
+        board.resume(hold, Duration::from_secs(99), limit, now);
+        board.renew(hold, now);
         assert_eq!(board.next_timeout(), Some(now + Duration::from_secs(1)));
     }
 }

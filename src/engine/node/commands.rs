@@ -112,7 +112,7 @@ impl Node {
             Command::Muted => client.answer(rooms?.list_muted()?),
             Command::Mail(command) => rooms?.on_mail_command(command, client)?,
             Command::File(command, details) => rooms?.on_file_command(command, details, client, node)?,
-            Command::Drain(is_drained) => rooms?.drain_board(is_drained, client)?,
+            Command::Board(command) => rooms?.on_board_command(command, client)?,
             Command::Connect(addr) => client.answer(node.connect(addr).map(|()| Answer::Done)?),
             Command::Disconnect(peer) => client.answer(self.disconnect(peer).map(|()| Answer::Done)?),
             Command::DisconnectNamed(name) => client.answer(self.disconnect_named(&name)?),
@@ -412,6 +412,7 @@ impl Node {
         if let Some(uplinks) = self.traversal.uplinks() {
             diagnosis.uplinks = uplinks.infos();
         }
+        let hold = self.with_rooms(|rooms, node| rooms.hold_status(now, node)).flatten();
         Answer::Status {
             me: self.who_am_i(),
             stats: Box::new(self.stats()),
@@ -423,6 +424,7 @@ impl Node {
             mainline: meeting::status(&self.meeting),
             faults: faults.into(),
             neglected: Box::new(neglected),
+            hold,
         }
     }
 }

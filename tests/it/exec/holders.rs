@@ -1,7 +1,10 @@
-//! Who may hold or drain a board. A tag grants neither.
+//! Who may hold, drain or release a board. A tag grants neither.
 
 use super::{Machine, assert_fails, assert_prints};
-use crate::{control::Client, net::until};
+use crate::{
+    control::Client,
+    net::{PATIENCE, until},
+};
 
 #[test]
 fn a_tag_neither_makes_a_board_nor_permits_a_caller() {
@@ -19,7 +22,7 @@ fn a_tag_neither_makes_a_board_nor_permits_a_caller() {
 }
 
 #[test]
-fn an_operator_can_drain_a_board_but_neither_hold_one_nor_run_jobs_by_undoing_that() {
+fn an_operator_can_drain_and_release_a_board_but_neither_hold_one_nor_run_jobs_by_undoing_that() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.member("pi", &["--allow-exec", &dev.node.peer.clone()]);
     let operator = dev.member("operator", &["--bootstrap", &pi.node.addr]);
@@ -32,6 +35,9 @@ fn an_operator_can_drain_a_board_but_neither_hold_one_nor_run_jobs_by_undoing_th
     });
     assert_fails(&dev.job(&["--on", "pi"], "echo ran"), 125, &["pi is drained"]);
     assert_eq!(operator.run(&["drain", "--undo", "--peer", "pi"]).code, Some(0));
+    let mut hold = dev.hold(&["--on", "pi"]);
+    assert_eq!(operator.run(&["release", "--peer", "pi"]).code, Some(0));
+    assert_eq!(hold.ends_within(PATIENCE), Some(125));
     assert_fails(&operator.job(&["--on", "pi"], "echo ran"), 125, &["pi runs no jobs for this node"]);
 
     let mut remote = Client::new(&operator.control());

@@ -1,6 +1,9 @@
 //! `warren hold` keeps one board for a local command, also across that board's reboot.
 
-use std::{process::Stdio, time::Duration};
+use std::{
+    os::unix::process::CommandExt,
+    process::{Command, Stdio},
+};
 
 use rustix::process::Signal;
 use warren_base::testing::effort;
@@ -39,7 +42,7 @@ impl Machine {
         Program::spawn("hold", command, &self.node.dir)
     }
 
-    fn hold(&self, options: &[&str]) -> Program {
+    pub(super) fn hold(&self, options: &[&str]) -> Program {
         let mut hold = self.start_hold(options);
         hold.line_with("holding");
         hold
@@ -67,7 +70,14 @@ fn a_held_board_runs_the_jobs_of_its_command_and_no_others() {
     assert_eq!(dev.until_device(&pi, |device| device.has("held")).text("caller"), "dev");
     assert!(dev.run(&["devices"]).stdout.contains("held by dev, tags camera"));
     let mut outsider = dev.start_job(&["--on", "pi"], "echo outside");
-    outsider.until_logged("waiting for a free board; held: pi");
+    outsider.until_logged(
+        "waiting for a free board; held: pi by dev ('warren release' on a board ends its hold)",
+    );
+    let status = pi.run(&["status"]).stdout;
+    assert!(
+        status.contains("held        by dev, last heard") && status.contains("'warren release'"),
+        "{status}"
+    );
     for _ in 0..5 {
         hold.write("job 'exit 3'\n");
         assert_next_line(&mut hold, "code 3");
@@ -90,16 +100,18 @@ fn a_killed_holder_frees_the_board_and_its_later_jobs_do_not_run() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.board("pi", &[]);
     let mut hold = dev.hold(&[]);
+    let token = token_of(&mut hold);
     hold.signal(Signal::KILL);
+    assert_eq!(hold.next_line(), None);
     assert_prints(&dev.job(&["--wait", "10"], "echo free"), "free\n");
-    hold.write("job 'echo ran'\n");
-    assert_next_line(&mut hold, "code 125");
-    assert!(hold.log().contains("pi is not held for this command any more"), "{}", hold.log());
+    let mut command = dev.job_command(&[], "echo ran");
+    command.env("WARREN_HOLD", token);
+    assert_fails(&finish_command(&dev.node.dir, command), 125, &["pi is not held for this command any more"]);
     assert_eq!(pi.node.program.log().matches("has started").count(), 1);
 }
 
 #[test]
-fn a_holder_whose_node_has_died_stops_its_command_and_loses_the_board() {
+fn a_holder_whose_node_has_died_stops_its_command_and_the_owner_frees_the_board() {
     in_virtual_time(|| {
         let mut dev = Machine::developer(&[]);
         let pi = dev.board("pi", &[]);
@@ -114,7 +126,10 @@ fn a_holder_whose_node_has_died_stops_its_command_and_loses_the_board() {
             hold.log()
         );
         let mut next = dev.start_job(&[], "echo free");
-        assert_eq!(next.ends_within(Duration::from_secs(20) + PATIENCE), Some(0));
+        next.until_logged("held: pi by ci");
+        assert_fails(&dev.run(&["release"]), 1, &["nobody holds this node"]);
+        assert_eq!(pi.run(&["release"]).code, Some(0));
+        assert_eq!(next.ends_within(PATIENCE), Some(0));
     });
 }
 
@@ -217,9 +232,22 @@ fn a_revoked_holder_runs_no_further_job_and_loses_the_board() {
         assert_eq!(pi.run(&["allow", "--undo", "room lab", "exec"]).code, Some(0));
         hold.write("job 'echo ran'\n");
         assert_next_line(&mut hold, "code 125");
-        pi.node.program.until_logged("has ended, because its holder is silent");
+        assert_eq!(hold.ends_within(2 * PATIENCE), Some(125));
+        assert!(hold.log().contains("the board runs no jobs for this node any more"), "{}", hold.log());
         assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
-        assert_eq!(hold.ends_within(PATIENCE), Some(125));
-        assert!(hold.log().contains("the hold on pi has ended"), "{}", hold.log());
+        assert_prints(&dev.job(&["--wait", "10"], "echo free"), "free\n");
     });
+}
+
+#[test]
+fn a_command_keeps_the_process_group_and_the_files_of_its_caller() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    let mut shell = Command::new("sh");
+    let script = "echo $$; \"$0\" hold sh -c 'cut -d \" \" -f 5 /proc/$$/stat >&5' 5>&1";
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_warren")]).env("WARREN_CONTROL", dev.control());
+    shell.process_group(0);
+    let ended = finish_command(&dev.node.dir, shell);
+    let leader = ended.stdout.lines().next().expect("the shell's ID");
+    assert_prints(&ended, &format!("{leader}\n{leader}\n"));
 }

@@ -1,4 +1,4 @@
-//! The command `devices` with the table that it prints, and the command `drain`.
+//! The command `devices` with the table that it prints, and the commands `drain` and `release`.
 //!
 //! A device's backlog is the number of messages that it had yet to deliver at its last report. A leaf is
 //! overdue after more than 15 minutes offline.
@@ -16,7 +16,7 @@ use crate::{
         },
     },
     base::features,
-    engine::api::Command,
+    engine::api::{Command, boards::BoardCommand},
 };
 
 const ROOM: Spec =
@@ -42,7 +42,7 @@ pub(super) const DEVICES_IN_CHAT: Row =
         .answer_template(LIST_TEMPLATE)
         .chat("devices", "list contacts, members and leaves");
 
-pub(super) const DRAIN: Row = command("drain", |f| Ok(Command::Drain(!f.flag("undo")?)))
+pub(super) const DRAIN: Row = command("drain", |f| Ok(Command::Board(BoardCommand::Drain(!f.flag("undo")?))))
     .takes(&[switch("undo", "accept jobs again").json_field("undo")])
     .answer_lines(|view| {
         let is_undo = json::value::field(view.command_fields, "undo") == Some(&JsonValue::Boolean(true));
@@ -61,6 +61,14 @@ pub(super) const DRAIN: Row = command("drain", |f| Ok(Command::Drain(!f.flag("un
         "Let this test board finish its job or hold, and accept no new ones, also after a restart.",
     )
     .answer_template("{@lines}");
+
+pub(super) const RELEASE: Row = command("release", |_| Ok(Command::Board(BoardCommand::Release)))
+    .shell(
+        Group::Machines,
+        "release",
+        "End the hold on this test board. A holder that is out of reach cannot be told, so make sure that its command has stopped.",
+    )
+    .answer_template("the hold is over; the board is free when its holder has stopped, in 30 s at most");
 
 /// Number of columns in the table of devices.
 const COLUMNS: usize = 8;

@@ -273,6 +273,7 @@ pub(super) static TABLE: &[Row] = &[
     super::devices::DEVICES.only_with(const { if PAIRING.is_built { PAIRING } else { PRIVATE } }),
     super::devices::DEVICES_IN_CHAT.only_with(PRIVATE),
     super::devices::DRAIN.only_with(features::EXEC),
+    super::devices::RELEASE.only_with(features::EXEC),
     roster::RENAME.only_with(PRIVATE),
     leaves::APPROVE.only_with(LEAVES),
     leaves::ROLLOUT.only_with(LEAVES),

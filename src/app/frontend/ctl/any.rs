@@ -2,7 +2,7 @@
 //! `jobs::search`.
 
 use std::{
-    io::{self, BufReader, Write},
+    io::{self, Write},
     os::{
         fd::{AsFd, OwnedFd},
         unix::net::UnixStream,
@@ -62,8 +62,10 @@ pub(in crate::app::frontend) struct Held {
     pub(in crate::app::frontend) name: String,
     /// The text by which jobs name the hold.
     pub(in crate::app::frontend) token: String,
-    /// The node writes a line if the hold is lost, and releases the board when this side is closed.
-    pub(in crate::app::frontend) node: BufReader<UnixStream>,
+    /// The connection to the node, which releases the board when this side is closed (see `jobs::search::holder`).
+    pub(in crate::app::frontend) node: UnixStream,
+    /// Whether the node answers when it is asked how long the command may still run.
+    pub(in crate::app::frontend) has_lease: bool,
 }
 
 /// The purpose of a search: to claim a device for one job, to hold a board, or to list the devices found.
@@ -83,7 +85,7 @@ impl Work {
 
     /// Returns the device's time limit, if the work has reached it.
     pub(in crate::app::frontend) fn reached_limit(&self) -> Option<Duration> {
-        self.limit.filter(|limit| has_passed(*limit, self.began_at))
+        self.limit.filter(|limit| has_passed(*limit, self.began_at.elapsed()))
     }
 }
 
@@ -159,7 +161,8 @@ impl Query {
         Ok(Held {
             name: answer.text("name").into(),
             token: answer.text("hold").into(),
-            node: client.into_stream()?,
+            has_lease: answer.has("leftMs"),
+            node: client.into_stream()?.into_inner(),
         })
     }
 
@@ -210,6 +213,12 @@ impl Query {
         }
         Ok((client, answer))
     }
+}
+
+/// Has the node release a hold that it has taken before its restart.
+pub(in crate::app::frontend) fn release_hold(token: &str) -> Result<(), CtlError> {
+    let upgrade = Object::new().text("upgrade", "any").text("release", token);
+    connect(None)?.upgrade_to(upgrade).map(drop)
 }
 
 /// Prints all lines of an error but the last, which it returns. The node explains a failed search with a line

@@ -26,7 +26,7 @@ const SCREEN_LINES: usize = 22;
 const MAX_ROWS_PER_NAME: usize = 3;
 
 /// Names of the rows that a terminal shows, the most important first.
-const TERMINAL_ROWS: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
+const TERMINAL_ROWS: &str = "verdict,fault,advice,held,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
 mainline,relay,bootstrap,up,messages,external,listening";
 
 pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
@@ -140,6 +140,11 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
             row(name, label::list(&leaves.texts("names"), super::count(leaves, "count") as usize));
         }
     }
+    if features::EXEC.is_built
+        && let Some(hold) = json::value::field(status, "hold")
+    {
+        row("held", describe_hold(hold));
+    }
     for fault in status.list("faults") {
         row("fault", text::one_line(fault.text("message")));
     }
@@ -163,6 +168,18 @@ fn room_rows<'a>(status: &JsonValue, row: &mut dyn FnMut(&'a str, String)) {
             format!("{}; 'warren join {first}' returns there", status.texts("unjoinedRooms").join(", ")),
         );
     }
+}
+
+/// Describes the hold on a test board: `by ada, last heard 95 s ago; free in 535 s unless it is renewed, or sooner
+/// with 'warren release'`.
+fn describe_hold(hold: &JsonValue) -> String {
+    let holder = text::name(hold.text(if hold.has("name") { "name" } else { "peerId" }));
+    let seconds = |name| hold.number(name).unwrap_or_default() as u64 / 1000;
+    format!(
+        "by {holder}, last heard {} s ago; free in {} s unless it is renewed, or sooner with 'warren release'",
+        seconds("silentMs"),
+        seconds("freeInMs")
+    )
 }
 
 /// Describes the state of the mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.

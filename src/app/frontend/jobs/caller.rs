@@ -231,12 +231,16 @@ fn exit_code(exit: &Exit, peer: &str, board: &str) -> u8 {
 pub(super) fn wait_reporter() -> impl FnMut(&str) {
     let began = Instant::now();
     let mut last_report = String::new();
+    let mut has_named_holder = false;
     move |awaited| {
-        // The names after the semicolon change often, and are not worth a further line.
+        // The names after the semicolon change often, and are not worth a further line. A hold is, since it may
+        // last for hours.
         let kind = awaited.split(';').next().unwrap_or_default();
-        if began.elapsed() >= QUIET_WAIT && kind != last_report {
+        let is_hold_new = !has_named_holder && awaited.contains("; held: ");
+        if began.elapsed() >= QUIET_WAIT && (kind != last_report || is_hold_new) {
             notices::print(&format!("waiting for {awaited}"));
             last_report = kind.into();
+            has_named_holder |= is_hold_new;
         }
     }
 }

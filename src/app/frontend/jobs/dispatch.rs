@@ -161,7 +161,7 @@ impl Session {
         {
             return Poll::Ready(match claimed {
                 Claimed::Worker(call) => Event::Ready(call),
-                Claimed::Board(hold, event, socket) => Event::Board(Change::Holder(hold, event, socket)),
+                Claimed::Board(call, event) => Event::Board(Change::Holder(call, event)),
             });
         }
         let call = match self.first.take() {

@@ -7,15 +7,16 @@
 //! - `pool`: decides whom to ask and when to give up.
 //! - `call`: opens one call.
 //! - `holder`: keeps a board that was claimed for a hold.
+//! - `lease`: how long the command of a hold may still run.
 
 mod call;
 mod holder;
+mod lease;
 mod pool;
 
 use std::{
     future::poll_fn,
     io::Read,
-    net::Shutdown,
     os::fd::{AsFd, OwnedFd},
     pin::Pin,
     sync::Arc,
@@ -23,13 +24,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_channel::Sender;
 use libp2p::PeerId;
-use smol::future::{Boxed, FutureExt, or};
+use smol::future::{Boxed, FutureExt, zip};
 use tinyjson::JsonValue;
 
 use self::{
     call::{OpenCall, read_byte},
-    holder::{Holder, Loss},
+    holder::Holder,
     pool::{Goal, Pool, Progress, Wanted},
 };
 use super::dispatch::exchange::{OFFER, Request};
@@ -61,6 +63,10 @@ const REFRESH: Duration = Duration::from_millis(500);
 /// work, and the client keeps its place at the control socket meanwhile.
 const FAILURE_WINDOW: Duration = Duration::from_secs(30);
 
+/// Maximum number of unconfirmed holds that one search has yet to release. Each needs a link that fails within one
+/// round trip. The board frees itself of any further one.
+const UNCONFIRMED_HOLDS: usize = 8;
+
 struct Search {
     handle: Handle,
     service: Service,
@@ -91,14 +97,24 @@ enum Event {
 /// Serves the upgrade `any`, until the client has finished with its device or disconnects.
 pub(in crate::app::frontend) async fn serve(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(client) = PolledSocket::new(Arc::new(socket.into())) else { return };
+    if let Some((board, id)) = parse_hold(upgrade.text("release")) {
+        write(&client, answer().line());
+        return Holder::without_call(handle, board, id).release().await;
+    }
     let mut search = match parse(&upgrade) {
         Ok(wish) => Search::new(wish, handle),
         Err(why) => return write(&client, json::error(Some("upgrade"), Some("0"), "bad_value", &why)),
     };
-    match search.run(Some(&client)).await {
-        Ok(Some((peer, call))) => _ = search.hand_over(peer, call, &client).await,
-        Ok(None) => {}
-        Err(refusal) => write(&client, json::answer_line("upgrade", Some("0"), &Err(refusal))),
+    if search.pool.goal() == Goal::Hold {
+        let (unconfirmed, to_release) = async_channel::bounded::<Holder>(UNCONFIRMED_HOLDS);
+        let releases = async {
+            while let Ok(mut holder) = to_release.recv().await {
+                holder.release().await;
+            }
+        };
+        zip(search.hold(&client, unconfirmed), releases).await;
+    } else if let Some((peer, call)) = search.find_offer(&client).await {
+        search.hand_over(peer, call, &client).await;
     }
 }
 
@@ -215,7 +231,15 @@ impl Search {
         Search { handle, service, scope, hold, pool, attempts: Vec::new(), is_hopeless: false }
     }
 
-    /// Returns the call at a device that offers a worker. A list and a hold are completed here, and have no result.
+    /// Runs the search for a client, which is notified of a failure.
+    async fn find_offer(&mut self, client: &PolledSocket) -> Option<(PeerId, OpenCall)> {
+        self.run(Some(client)).await.unwrap_or_else(|refusal| {
+            write(client, json::answer_line("upgrade", Some("0"), &Err(refusal)));
+            None
+        })
+    }
+
+    /// Returns the call at a device that offers a worker. A list is completed here, and has no result.
     async fn run(&mut self, client: Option<&PolledSocket>) -> Result<Option<(PeerId, OpenCall)>, Refusal> {
         let report = |line: Object| {
             if let Some(client) = client {
@@ -238,14 +262,7 @@ impl Search {
                     // The worker may be idle because the work of another client has just failed.
                     self.pool.set_suspects(self.handle.suspects(self.service.clone()).await?);
                     if self.pool.accepts_offer(peer, Instant::now()) {
-                        let (Goal::Hold, Some(client)) = (self.pool.goal(), client) else {
-                            return Ok(Some((peer, *call)));
-                        };
-                        if let Some(holder) = Holder::take(self.handle.clone(), peer, *call).await {
-                            self.hold(peer, holder, client).await;
-                            return Ok(None);
-                        }
-                        self.pool.on_failure(peer, Reason::Busy, Instant::now());
+                        return Ok(Some((peer, *call)));
                     }
                 }
                 Event::Step(peer, Step::Greeted(call)) => {
@@ -330,26 +347,22 @@ impl Search {
         Some(())
     }
 
-    /// Keeps a board until the client closes its side of the connection, or the hold is lost.
-    async fn hold(&mut self, board: PeerId, mut holder: Holder, client: &PolledSocket) {
-        self.attempts.clear();
-        let token = format!("{board}:{}", holder.id());
-        write(client, self.describe(answer(), &board).text("hold", &token).line());
-        let client_left = async {
-            read_byte(client).await;
-            None
-        };
-        if let Some(loss) = or(client_left, async { Some(holder.keep().await) }).await {
-            let is_timed_out = matches!(loss, Loss::TimeLimit(_));
-            return write(
-                client,
-                answer().text("lost", &loss.explain()).flag_if("timedOut", is_timed_out).line(),
-            );
+    /// Holds the first board that confirms it, for as long as the client needs it. A board whose confirmation is
+    /// missing may be held all the same, so its hold goes to `unconfirmed`.
+    async fn hold(&mut self, client: &PolledSocket, unconfirmed: Sender<Holder>) {
+        while let Some((board, call)) = self.find_offer(client).await {
+            let id = fastrand::u64(..);
+            let mut holder = Holder::without_call(self.handle.clone(), board, id);
+            if let Some(lease) = holder.take(call).await {
+                self.attempts.clear();
+                let confirmation = self.describe(answer(), &board).text("hold", &format!("{board}:{id}"));
+                return holder.serve(lease, client, confirmation).await;
+            }
+            // If the queue is full, the hold lapses at the board.
+            let _ = unconfirmed.try_send(holder);
+            self.pool.on_failure(board, Reason::Busy, Instant::now());
+            Delay::new(REFRESH).await;
         }
-        holder.release().await;
-        // The client waits for this, and may be gone.
-        let _ = client.get_ref().shutdown(Shutdown::Both);
-        holder.release_on_return().await;
     }
 
     fn describe(&self, object: Object, peer: &PeerId) -> Object {

@@ -9,7 +9,7 @@ use crate::{
         features, memory,
         model::{HistoryExtent, Room},
     },
-    engine::api::{Answer, Diagnosis, MainlineStatus},
+    engine::api::{Answer, Diagnosis, MainlineStatus, boards::HoldStatus},
     net::named_hosts::NamedHost,
 };
 
@@ -26,11 +26,13 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
         mainline,
         faults,
         neglected,
+        hold,
     } = answer
     else {
         return ok;
     };
     let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
+    let ok = if features::EXEC.is_built { self::hold(ok, hold.as_deref()) } else { ok };
     let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
     // `neglected` has what the user may have forgotten: leaves that need attention, and private rooms whose
     // keys the node has, but that it has not joined.
@@ -71,6 +73,17 @@ fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
         .number("mainlineQueries", status.queries)
         .number("mainlineAnswers", status.answers)
         .number("mainlineBytes", status.bytes)
+}
+
+/// Adds the hold on a test board.
+fn hold(object: Object, status: Option<&HoldStatus>) -> Object {
+    let Some(status) = status else { return object };
+    let hold = Object::new()
+        .show("peerId", &status.holder)
+        .maybe("name", status.name.as_ref())
+        .number("silentMs", status.silent_for.as_millis())
+        .number("freeInMs", status.free_in.as_millis());
+    object.raw("hold", &hold.line())
 }
 
 fn memory_usage(object: Object) -> Object {

@@ -107,7 +107,9 @@ impl UpgradeLine {
             "forward" => &["peer", "service", "listen", "sockets", "allUsers"],
             "serve" | "answer" => &["service", "from", "namings"],
             "resolve" => &["peer"],
-            "any" => &["service", "room", "peer", "tags", "except", "list", "hold", "inside", "waitMs"],
+            "any" => {
+                &["service", "room", "peer", "tags", "except", "list", "hold", "inside", "release", "waitMs"]
+            }
             "runner" => &["user", "confinedUser"],
             "chat" => &["dir", "room", "join", "colour", "private"],
             _ => &[],

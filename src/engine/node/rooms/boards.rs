@@ -18,7 +18,9 @@ use crate::{
     engine::{
         api::{
             Answer, Command, Refusal,
-            boards::{Announced, Candidate, Candidates, Exclusion, Presence, Scope},
+            boards::{
+                Announced, BoardCommand, Candidate, Candidates, Exclusion, HoldStatus, Presence, Scope,
+            },
             devices::{DeviceRole, DeviceStatus},
             internal::BoardRequest,
             reply_when_stored,
@@ -34,6 +36,8 @@ use crate::{
 /// How long after its start a member may still be unknown to the others. Each of them answers its first
 /// announcement within this time.
 const INTRODUCTION_TIME: Duration = PRESENCE_INTERVAL;
+
+const NOT_HELD: &str = "nobody holds this node; give the command on the board, or name the board with --peer";
 
 pub(super) fn open(config: &Config, now: Instant) -> Boards {
     let shares_key = if config.no_runner { None } else { Some(config.unconfined_jobs) };
@@ -74,12 +78,29 @@ impl RoomServices {
         }
     }
 
-    /// Handles [`Command::Drain`].
-    pub(crate) fn drain_board(&mut self, is_drained: bool, client: &Client) -> Result<(), Refusal> {
+    /// Handles [`Command::Board`].
+    pub(crate) fn on_board_command(&mut self, command: BoardCommand, client: &Client) -> Result<(), Refusal> {
         let boards = self.boards.get_mut().ok_or(Refusal::NotBuilt(features::EXEC.noun))?;
-        boards.availability.set_drained(is_drained);
+        match command {
+            BoardCommand::Drain(is_drained) => boards.availability.set_drained(is_drained),
+            BoardCommand::Release => {
+                if !boards.availability.revoke(Instant::now()) {
+                    return Err(Refusal::Tunnel(NOT_HELD.into()));
+                }
+            }
+        }
         reply_when_stored(client.channel(), Answer::Done, boards.availability.file());
         Ok(())
+    }
+
+    /// Describes the hold on this board, if there is one.
+    pub(crate) fn hold_status(&self, now: Instant, node: &Parts<'_>) -> Option<Box<HoldStatus>> {
+        let mut status = self.boards.get()?.availability.hold_status(now)?;
+        status.name = self.name_of(&status.holder).or_else(|| {
+            let devices = self.devices(node).list(self.rooms.membership().room_names());
+            devices.into_iter().find(|device| device.peer == status.holder)?.name
+        });
+        Some(Box::new(status))
     }
 
     /// Returns why a page or an operator must not give a command, or `None` if they may.
@@ -219,12 +240,13 @@ impl RoomServices {
             presence: Presence::Expected,
             announced: self.announced_or_stored(&peer, self.rooms.membership().announced_by(&peer), true),
             is_busy_for_other: false,
+            caller_name: None,
             exclusion: None,
         }
     }
 
     fn candidate_of(&self, device: DeviceStatus) -> Candidate {
-        let DeviceStatus { peer, name, role, is_online, announced, .. } = device;
+        let DeviceStatus { peer, name, role, is_online, announced, caller_name, .. } = device;
         let presence = match role {
             _ if is_online => Presence::Expected,
             DeviceRole::Leaf => Presence::Unreachable,
@@ -235,7 +257,8 @@ impl RoomServices {
         let local = Some(self.rooms.membership().local());
         let is_busy_for_other =
             matches!(&announced, Announced::Profile(it) if it.is_busy && it.caller != local);
-        Candidate { peer, name, presence, announced, is_busy_for_other, exclusion: None }
+        let caller_name = caller_name.map(|name| label::name(name.as_str()));
+        Candidate { peer, name, presence, announced, is_busy_for_other, caller_name, exclusion: None }
     }
 
     /// Completes a device's announcement by the stored list of boards. The announcement is missing after this

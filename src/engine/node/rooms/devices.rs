@@ -79,6 +79,7 @@ impl<'a> DeviceView<'a> {
             for device in &mut devices {
                 self.add_profile(device);
             }
+            name_offline_callers(&mut devices);
         }
         devices
     }
@@ -426,6 +427,19 @@ pub(super) fn sort_by_name(devices: &mut [Device]) {
         )
     }
     devices.sort_by(|one, other| key(one).cmp(&key(other)));
+}
+
+/// Names the holders of boards by their own entries. A nickname is otherwise known only while its peer is online.
+fn name_offline_callers(devices: &mut [DeviceStatus]) {
+    for at in 0..devices.len() {
+        if let Announced::Profile(profile) = &devices[at].announced
+            && devices[at].caller_name.is_none()
+            && let Some(caller) = profile.caller
+        {
+            let entry = devices.iter().find(|device| device.peer == caller);
+            devices[at].caller_name = entry.and_then(|entry| entry.name.clone());
+        }
+    }
 }
 
 fn name_of_member(member: &Device) -> Option<Nick> {

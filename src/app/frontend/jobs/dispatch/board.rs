@@ -15,7 +15,7 @@ use socket2::Socket;
 
 use super::{
     exchange::{Greeting, HEARTBEAT, RELEASE},
-    pooled::Admission,
+    pooled::{Admission, HolderCall},
 };
 use crate::{
     base::{delay::Delay, logs},
@@ -23,7 +23,6 @@ use crate::{
         Handle,
         boards::{BoardEvent, Hold, Terms},
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// How long after its time limit a job is ended. The caller, whose clock may have started a moment later, then
@@ -33,8 +32,7 @@ const LIMIT_SLACK: Duration = Duration::from_secs(1);
 pub(super) struct Board {
     handle: Handle,
     terms: Terms,
-    /// The call over which the holder sends its heartbeats.
-    holder: Option<(Hold, PolledSocket)>,
+    holder: Option<Box<HolderCall>>,
     /// The caller and the socket of the running job. The runner kills a job whose socket is shut down.
     job: Option<(PeerId, Socket)>,
     job_timer: Delay,
@@ -45,8 +43,8 @@ pub(super) enum Change {
     TermsOutdated,
     Heartbeat(Hold),
     Released(Hold),
-    /// A caller begins or resumes a hold over this socket.
-    Holder(Hold, BoardEvent, PolledSocket),
+    /// A caller begins or resumes a hold over this call.
+    Holder(Box<HolderCall>, BoardEvent),
 }
 
 impl Board {
@@ -57,12 +55,20 @@ impl Board {
     }
 
     pub(super) fn admission(&self) -> Admission {
-        Admission { hold: self.terms.hold, is_drained: self.terms.is_drained }
+        let Terms { hold, is_hold_ending, is_drained, .. } = self.terms;
+        Admission { hold, is_hold_ending, is_drained }
     }
 
     pub(super) fn greeting(&self, caller: PeerId, tags: Vec<String>) -> Greeting {
-        let hold = self.terms.hold.filter(|hold| hold.holder == caller).map(|hold| hold.id);
-        Greeting { tags, limits: Some(self.terms.limits), is_drained: self.terms.is_drained, hold }
+        let Terms { hold, is_hold_ending, is_drained, limits, .. } = self.terms;
+        let mut greeting = Greeting { tags, limits: Some(limits), is_drained, ..Greeting::default() };
+        let id = hold.filter(|hold| hold.holder == caller).map(|hold| hold.id);
+        if is_hold_ending {
+            greeting.ending_hold = id;
+        } else {
+            greeting.hold = id;
+        }
+        greeting
     }
 
     pub(super) async fn on_job_started(&mut self, caller: PeerId, socket: Socket) {
@@ -89,7 +95,7 @@ impl Board {
         if Pin::new(&mut self.terms.outdated).poll(cx).is_ready() {
             return Poll::Ready(Change::TermsOutdated);
         }
-        let Some((hold, socket)) = &self.holder else { return Poll::Pending };
+        let Some(HolderCall { hold, socket, .. }) = self.holder.as_deref() else { return Poll::Pending };
         let mut byte = [0];
         match (socket.poll_read(cx, |socket| socket.as_ref().read(&mut byte)), byte) {
             (Poll::Ready(Ok(1)), [HEARTBEAT]) => return Poll::Ready(Change::Heartbeat(*hold)),
@@ -103,7 +109,12 @@ impl Board {
     /// Returns `None` if the node has ended.
     pub(super) async fn on_change(&mut self, change: Change) -> Option<()> {
         match change {
-            Change::TermsOutdated => self.update_terms().await?,
+            Change::TermsOutdated => {
+                self.update_terms().await?;
+                if self.terms.is_hold_ending {
+                    self.answer_holder();
+                }
+            }
             Change::Heartbeat(hold) => {
                 self.handle.report_board_event(BoardEvent::HoldRenewed(hold)).await;
                 self.answer_holder();
@@ -112,26 +123,29 @@ impl Board {
                 self.handle.report_board_event(BoardEvent::HoldReleased(hold)).await;
                 self.update_terms().await?;
             }
-            Change::Holder(hold, event, socket) => {
-                self.holder = Some((hold, socket));
+            Change::Holder(call, event) => {
+                self.holder = Some(call);
                 self.handle.report_board_event(event).await;
                 self.update_terms().await?;
                 self.answer_holder();
             }
         }
+        // The holder calls again, and learns the new limit from the greeting.
+        self.holder.take_if(|call| call.known_limit != self.terms.limits.hold);
         Some(())
     }
 
     async fn update_terms(&mut self) -> Option<()> {
         self.terms = stored_terms(&self.handle).await?;
-        self.holder.take_if(|(hold, _)| self.terms.hold != Some(*hold));
+        self.holder.take_if(|call| self.terms.hold != Some(call.hold));
         Some(())
     }
 
     fn answer_holder(&self) {
-        if let Some((_, socket)) = &self.holder {
+        if let Some(call) = &self.holder {
+            let answer = if self.terms.is_hold_ending { RELEASE } else { HEARTBEAT };
             // If the socket has failed, reading it reports that.
-            let _ = socket.get_ref().send(&[HEARTBEAT]);
+            let _ = call.socket.get_ref().send(&[answer]);
         }
     }
 }

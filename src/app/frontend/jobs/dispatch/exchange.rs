@@ -16,7 +16,8 @@
 //! Hold instead of Claim, or after a reboot Resume without an offer:
 //!                         <-   HEARTBEAT, when the hold is stored
 //! HEARTBEAT ...           <->  HEARTBEAT ...
-//! RELEASE                 ->   the board closes the call
+//!                         <-   RELEASE, if the hold is ending; the holder calls again to learn that from the Greeting
+//! RELEASE                 ->   the command has stopped; the board is free, and closes the call
 //! ```
 //!
 //! A closed call does not end a hold, because a board that shuts down closes all its calls.
@@ -48,6 +49,8 @@ pub(in crate::app::frontend) struct Greeting {
     pub(in crate::app::frontend) is_drained: bool,
     /// The ID of the board's hold, if the caller's node is its holder.
     pub(in crate::app::frontend) hold: Option<u64>,
+    /// Takes the place of `hold` when the hold is over, and the board waits for the holder to stop and release it.
+    pub(in crate::app::frontend) ending_hold: Option<u64>,
 }
 
 /// A request of a caller. The number is the ID of a hold.
@@ -74,6 +77,7 @@ impl Greeting {
             words.push("+drained".into());
         }
         words.extend(self.hold.map(|id| format!("+hold={id}")));
+        words.extend(self.ending_hold.map(|id| format!("+ending={id}")));
         words.join(" ") + "\n"
     }
 
@@ -88,7 +92,17 @@ impl Greeting {
             limits: limits.map(|(job, hold)| TimeLimits { job: limit(job), hold: limit(hold) }),
             is_drained: value("+drained") == Some(""),
             hold: value("+hold=").and_then(|id| id.parse().ok()),
+            ending_hold: value("+ending=").and_then(|id| id.parse().ok()),
         }
+    }
+
+    /// Returns the ID of the hold for which the board is kept, whether or not it is ending.
+    pub(in crate::app::frontend::jobs) fn kept_hold(&self) -> Option<u64> {
+        self.hold.or(self.ending_hold)
+    }
+
+    pub(in crate::app::frontend::jobs) fn hold_limit(&self) -> Option<Duration> {
+        self.limits?.hold
     }
 }
 
@@ -130,8 +144,13 @@ mod tests {
     #[test]
     fn the_further_words_of_a_greeting_are_no_tags() {
         let limits = Some(TimeLimits { job: None, hold: Some(Duration::from_secs(9)) });
-        let greeting =
-            Greeting { tags: vec!["camera".into()], limits, is_drained: true, hold: Some(u64::MAX) };
+        let greeting = Greeting {
+            tags: vec!["camera".into()],
+            limits,
+            is_drained: true,
+            hold: Some(u64::MAX),
+            ending_hold: Some(7),
+        };
         assert_eq!(Greeting::parse(greeting.encode().trim_end()), greeting);
         assert_eq!(Greeting::parse("camera +later"), Greeting { tags: greeting.tags, ..Greeting::default() });
     }

@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
@@ -40,6 +40,8 @@ struct Waiting {
     stage: Stage,
     /// The hold that the caller's job belongs to.
     hold: Option<Hold>,
+    /// The time limit for holds in the call's greeting.
+    known_limit: Option<Duration>,
     /// The beginning of the caller's next request.
     received: String,
 }
@@ -78,6 +80,8 @@ impl Stage {
 pub(super) struct Admission {
     /// The hold whose jobs are the only ones that may run.
     pub(super) hold: Option<Hold>,
+    /// Whether the hold is over, so that no jobs run at all.
+    pub(super) is_hold_ending: bool,
     /// Whether callers outside the hold get no further offers.
     pub(super) is_drained: bool,
 }
@@ -85,8 +89,16 @@ pub(super) struct Admission {
 /// A call that has left the queue.
 pub(super) enum Claimed {
     Worker(Call),
-    /// The caller begins or resumes a hold, as the event says, and keeps the socket for its heartbeats.
-    Board(Hold, BoardEvent, PolledSocket),
+    /// The caller begins or resumes a hold, as the event says.
+    Board(Box<HolderCall>, BoardEvent),
+}
+
+/// The call over which a holder sends its heartbeats.
+pub(super) struct HolderCall {
+    pub(super) hold: Hold,
+    /// The time limit for holds in the call's greeting.
+    pub(super) known_limit: Option<Duration>,
+    pub(super) socket: PolledSocket,
 }
 
 impl PooledCalls {
@@ -101,7 +113,7 @@ impl PooledCalls {
         // A new socket has space for the line.
         let is_greeted = socket.get_ref().send(greeting.encode().as_bytes()).is_ok();
         // Those who wait for the end of a hold must not keep its holder out.
-        let places = if greeting.hold.is_some() { 2 * TUNNEL_CHANNELS } else { TUNNEL_CHANNELS };
+        let places = if greeting.kept_hold().is_some() { 2 * TUNNEL_CHANNELS } else { TUNNEL_CHANNELS };
         if is_greeted && self.calls.len() < places {
             let received = String::new();
             self.calls.push_back(Waiting {
@@ -110,6 +122,7 @@ impl PooledCalls {
                 socket,
                 stage: Stage::Queued,
                 hold: None,
+                known_limit: greeting.hold_limit(),
                 received,
             });
         }
@@ -119,7 +132,7 @@ impl PooledCalls {
     /// learn the reason from the greeting.
     pub(super) fn dismiss(&mut self, admission: Admission) {
         self.calls.retain(|call| match call.hold {
-            Some(_) => call.hold == admission.hold,
+            Some(_) => call.hold == admission.hold && !admission.is_hold_ending,
             None => !admission.is_drained || call.stage.holds_worker(),
         });
     }
@@ -148,6 +161,7 @@ impl PooledCalls {
                 }
                 if let Some(Request::Join(id)) = request
                     && call.hold.is_none()
+                    && !admission.is_hold_ending
                     && admission.hold == Some(Hold { holder: call.peer, id })
                 {
                     call.hold = admission.hold;
@@ -221,15 +235,18 @@ impl Waiting {
     fn claim(self, request: Request, admission: Admission) -> Option<Claimed> {
         let has_turn = self.stage.holds_worker() && self.hold == admission.hold;
         let holder = self.peer;
+        let known_limit = self.known_limit;
         match request {
             Request::Claim if has_turn => self.into_call().map(Claimed::Worker),
             Request::Hold(id) if has_turn && admission.hold.is_none() => {
                 let hold = Hold { holder, id };
-                Some(Claimed::Board(hold, BoardEvent::HoldTaken(hold), self.socket))
+                let call = Box::new(HolderCall { hold, known_limit, socket: self.socket });
+                Some(Claimed::Board(call, BoardEvent::HoldTaken { hold, known_limit }))
             }
             Request::Resume(id, age) if admission.hold == Some(Hold { holder, id }) => {
                 let hold = Hold { holder, id };
-                Some(Claimed::Board(hold, BoardEvent::HoldResumed(hold, age), self.socket))
+                let call = Box::new(HolderCall { hold, known_limit, socket: self.socket });
+                Some(Claimed::Board(call, BoardEvent::HoldResumed { hold, age, known_limit }))
             }
             _ => None,
         }
@@ -302,7 +319,11 @@ mod tests {
 
     #[test]
     fn only_the_holder_with_the_permission_id_joins_or_resumes_a_hold() {
-        let admission = Admission { hold: Some(Hold { holder: peer(1), id: 7 }), is_drained: true };
+        let admission = Admission {
+            hold: Some(Hold { holder: peer(1), id: 7 }),
+            is_hold_ending: false,
+            is_drained: true,
+        };
         let cases = [
             (1, "join 7\n", Some("?")),
             (1, "", None),

@@ -11,13 +11,15 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::holder::ABSENCE;
 use crate::{
     app::frontend::jobs::dispatch::exchange::Greeting,
     base::model::profile::Profile,
-    engine::api::{
-        Reason,
-        boards::{Announced, Candidate, Candidates, Presence, Suspect},
+    engine::{
+        api::{
+            Reason,
+            boards::{Announced, Candidate, Candidates, Presence, Suspect},
+        },
+        settings::jobs::ABSENCE,
     },
 };
 
@@ -413,6 +415,7 @@ mod tests {
             presence,
             announced,
             is_busy_for_other: false,
+            caller_name: None,
             exclusion: None,
         });
         Candidates { devices: devices.collect(), is_joining: false }

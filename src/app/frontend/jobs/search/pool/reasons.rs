@@ -5,7 +5,7 @@ use crate::{
     base::model::label,
     engine::api::{
         Reason,
-        boards::{Announced, Exclusion, Presence},
+        boards::{Announced, Candidate, Exclusion, Presence},
     },
 };
 
@@ -20,11 +20,19 @@ impl Pool {
         let mut text = if is_queued { format!("a free {noun}") } else { format!("a {noun} to answer") };
         for heading in ["busy", "held", "drained", "no runner", "no answer"] {
             let devices = self.devices.iter().filter(|device| self.heading_of(device) == Some(heading));
-            let mut names: Vec<&str> = devices.map(|device| device.candidate.name.as_str()).collect();
+            let name_of = |Device { candidate, .. }: &Device| match caller_of(candidate) {
+                Some(holder) if heading == "held" => format!("{} by {holder}", candidate.name),
+                _ => candidate.name.clone(),
+            };
+            let mut names: Vec<String> = devices.map(name_of).collect();
+            if names.is_empty() {
+                continue;
+            }
             names.sort_unstable();
-            if !names.is_empty() {
-                let list = label::list(&names[..names.len().min(LISTED_DEVICES)], names.len());
-                text += &format!("; {heading}: {list}");
+            let listed: Vec<&str> = names.iter().take(LISTED_DEVICES).map(String::as_str).collect();
+            text += &format!("; {heading}: {}", label::list(&listed, names.len()));
+            if heading == "held" {
+                text += " ('warren release' on a board ends its hold)";
             }
         }
         text
@@ -129,4 +137,9 @@ impl Pool {
         };
         format!("{} {why}", candidate.name)
     }
+}
+
+/// Returns the name or the peer ID of the peer that a device has announced to work for.
+fn caller_of(candidate: &Candidate) -> Option<String> {
+    candidate.caller_name.clone().or_else(|| Some(label::short(&profile_of(candidate)?.caller?)))
 }
