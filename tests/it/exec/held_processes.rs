@@ -1,12 +1,11 @@
 //! However a hold ends, no process of its command is left when the next holder gets the board. Each seed draws a tree
 //! of processes.
 
-use std::{fs, os::unix::process::CommandExt, process::Stdio};
+use std::{fs, os::unix::process::CommandExt, process::Stdio, thread};
 
 use fastrand::Rng;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use warren_base::testing::effort;
-use warren_sim::in_virtual_time;
 
 use super::Machine;
 use crate::net::{Dir, PATIENCE, Program, until};
@@ -106,64 +105,68 @@ fn pid(number: u32) -> Pid {
     Pid::from_raw(number as i32).expect("a process ID")
 }
 
+/// The endings run side by side, since most wait for SIGKILL. The simulation cannot run shells whose children exit at
+/// any time.
 #[test]
 fn no_process_of_a_hold_meets_the_next_holder() {
-    in_virtual_time(|| {
-        let dir = Dir::new();
-        let config = dir.file("config", "max-hold-time off", 0o600);
-        let mut bob = Machine::developer(&[]);
-        let mut pi = bob.board("pi", &["--config", &config]);
-        let mut ada = bob.member("ada", &["--bootstrap", &pi.node.addr]);
-        let seeds = 0..effort(8, 200);
-        for (seed, ending) in seeds.zip(ENDINGS.into_iter().cycle()) {
-            let mut hold = hold_for_tree(&ada, seed);
-            let guard = hold.next_line().and_then(|line| line.parse().ok()).expect("a process ID");
-            let check = bob.command(&["hold", "--wait", "10min", "sh", "-c", CHECK, &ada.path("pids")]);
-            let mut next = Program::spawn("next", check, &bob.node.dir);
-            next.until_logged("waiting for a free board");
-            let mut code = Some(125);
-            match ending {
-                Ending::CommandExits => {
-                    hold.close_input();
-                    code = Some(0);
-                }
-                Ending::HoldIsKilled => {
-                    hold.signal(Signal::KILL);
-                    code = None;
-                }
-                Ending::GroupIsKilled => {
-                    kill_process_group(pid(hold.pid()), Signal::KILL).expect("the group exists");
-                    code = None;
-                }
-                Ending::GuardIsKilled => kill_process(pid(guard), Signal::KILL).expect("the guard runs"),
-                Ending::OwnerReleases => _ = pi.node.done("release", &[]),
-                Ending::OwnerReleasesStoppedHolder => {
-                    hold.signal(Signal::STOP);
-                    pi.node.done("release", &[]);
-                }
-                Ending::LimitIsLowered => {
-                    dir.file("config", "max-hold-time 1s", 0o600);
-                    pi.node.done("reload", &[]);
-                    hold.until_logged("--max-hold-time of 1 s");
-                    dir.file("config", "max-hold-time off", 0o600);
-                    pi.node.done("reload", &[]);
-                    code = Some(124);
-                }
-                Ending::NodeRestarts => {
-                    ada.switch_off(false);
-                    ada.boot("ada", &[], &[&bob, &pi]);
-                }
-            }
-            assert_eq!(next.next_line().as_deref(), Some("checked"), "seed {seed}, {ending:?}");
-            if matches!(ending, Ending::OwnerReleasesStoppedHolder) {
-                hold.signal(Signal::CONT);
-            }
-            assert_eq!(hold.ends_within(PATIENCE), code, "seed {seed}, {ending:?}");
-            assert_eq!(next.ends_within(PATIENCE), Some(0));
+    thread::scope(|scope| {
+        for (first_seed, ending) in (0..).step_by(100).zip(ENDINGS) {
+            scope.spawn(move || end_holds(ending, first_seed));
         }
-        assert!(
-            !pi.node.program.log().contains("its holder is silent"),
-            "a holder has not released the board"
-        );
     });
+}
+
+fn end_holds(ending: Ending, first_seed: u64) {
+    let dir = Dir::new();
+    let config = dir.file("config", "max-hold-time off", 0o600);
+    let mut bob = Machine::developer(&[]);
+    let mut pi = bob.board("pi", &["--config", &config]);
+    let mut ada = bob.member("ada", &["--bootstrap", &pi.node.addr]);
+    for seed in first_seed..first_seed + effort(1, 10) {
+        let mut hold = hold_for_tree(&ada, seed);
+        let guard = hold.next_line().and_then(|line| line.parse().ok()).expect("a process ID");
+        let check = bob.command(&["hold", "--wait", "10min", "sh", "-c", CHECK, &ada.path("pids")]);
+        let mut next = Program::spawn("next", check, &bob.node.dir);
+        next.until_logged("waiting for a free board");
+        let mut code = Some(125);
+        match ending {
+            Ending::CommandExits => {
+                hold.close_input();
+                code = Some(0);
+            }
+            Ending::HoldIsKilled => {
+                hold.signal(Signal::KILL);
+                code = None;
+            }
+            Ending::GroupIsKilled => {
+                kill_process_group(pid(hold.pid()), Signal::KILL).expect("the group exists");
+                code = None;
+            }
+            Ending::GuardIsKilled => kill_process(pid(guard), Signal::KILL).expect("the guard runs"),
+            Ending::OwnerReleases => _ = pi.node.done("release", &[]),
+            Ending::OwnerReleasesStoppedHolder => {
+                hold.signal(Signal::STOP);
+                pi.node.done("release", &[]);
+            }
+            Ending::LimitIsLowered => {
+                dir.file("config", "max-hold-time 1s", 0o600);
+                pi.node.done("reload", &[]);
+                hold.until_logged("--max-hold-time of 1 s");
+                dir.file("config", "max-hold-time off", 0o600);
+                pi.node.done("reload", &[]);
+                code = Some(124);
+            }
+            Ending::NodeRestarts => {
+                ada.switch_off(false);
+                ada.boot("ada", &[], &[&bob, &pi]);
+            }
+        }
+        assert_eq!(next.next_line().as_deref(), Some("checked"), "seed {seed}, {ending:?}");
+        if matches!(ending, Ending::OwnerReleasesStoppedHolder) {
+            hold.signal(Signal::CONT);
+        }
+        assert_eq!(hold.ends_within(PATIENCE), code, "seed {seed}, {ending:?}");
+        assert_eq!(next.ends_within(PATIENCE), Some(0));
+    }
+    assert!(!pi.node.program.log().contains("its holder is silent"), "a holder has not released the board");
 }
