@@ -63,7 +63,8 @@ impl Room {
     }
 
     /// Creates an invitation to a private room under a name. An invitation for a person, such as `ada`, admits any number
-    /// of devices, and names each after its nickname. An invitation for a device, such as `ada/phone`, can be used once.
+    /// of devices, and names each after its nickname. An invitation for a device, such as `ada/phone`, can be used once,
+    /// and so can one for an owner.
     ///
     /// # Errors
     /// Those of [`invite`](Self::invite), and [`Invalid`](crate::ErrorKind::Invalid) for a name with a space, `@` or `:`.

@@ -168,6 +168,8 @@ fn an_owner_lists_names_and_removes_people() {
         next_text(&mut chat).await?;
         home.rename(pi.id(), "home/pi").await?;
         assert!(home.make_recovery_code().await.is_ok() && home.make_recovery_code().await.is_err());
+        assert!(home.roster().await?.invitations().is_empty(), "an owner's invitation admits one device");
+        home.invite_as("ada", warren::Role::Member).await?;
         let roster = home.roster().await?;
         let names: Vec<_> = roster.devices().iter().map(warren::Device::name).collect();
         assert_eq!(names, [Some("ada/pc"), Some("home/pi")]);

@@ -384,7 +384,7 @@ node_arguments! {
     /// how long it admits, as 10min or 1y (default: 7d)
     r#for: Option<String> = value("time").everyday();
 
-    /// the holder may invite and remove others, too
+    /// the holder may invite and remove others, too; implies --once
     owner: bool = switch().everyday();
 
     /// the holder's node keeps what is said for those that are away, and cannot read it

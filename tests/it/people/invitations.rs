@@ -110,7 +110,7 @@ fn revoking_all_invitations_names_those_that_stay() {
 #[test]
 fn an_invitation_for_one_device_says_what_it_needs() {
     let pi = Node::called("pi", &[]);
-    for terms in ["--private --once", "--owner --once", "--as ada/phone"] {
+    for terms in ["--private --once", "--owner", "--owner --once", "--as ada/phone"] {
         let ended = run(&pi, &format!("invite {terms} family"));
         assert!(
             ended.stdout.contains("needs-warren-0-7") && ended.stderr.contains("an owner has to be online"),
@@ -118,6 +118,39 @@ fn an_invitation_for_one_device_says_what_it_needs() {
         );
     }
     assert!(!output(&pi, "invite --as ada family").contains("needs-warren"));
+}
+
+#[test]
+fn an_invitation_for_an_owner_admits_one_of_any_number_of_devices() {
+    for seed in 0..warren_base::testing::effort(2, 20) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut pi = Node::called("pi", &[]);
+        let mut terms = vec![("as", "as", "ada"), ("for", "validFor", "1y")];
+        terms.retain(|_| rng.bool());
+        let invitation = if seed.is_multiple_of(2) {
+            let options: String =
+                terms.iter().map(|(option, _, value)| format!("--{option} {value} ")).collect();
+            output(&pi, &format!("invite --owner {options}family"))
+        } else {
+            let mut fields = vec![FAMILY, ("role", "owner")];
+            fields.extend(terms.iter().map(|(_, field, value)| (*field, *value)));
+            pi.done("invite", &fields).text("invitation").into()
+        };
+        let guests: Vec<_> =
+            (0..rng.u8(2..5)).map(|_| Node::called("guest", &["--room", &invitation])).collect();
+        let admitted = until("a decision on each guest", || {
+            let devices = pi.done("members", &[FAMILY]).list("devices");
+            let is_listed = |guest: &&Node| devices.iter().any(|device| device.text("peerId") == guest.peer);
+            let (admitted, others): (Vec<_>, Vec<_>) = guests.iter().partition(is_listed);
+            others
+                .iter()
+                .all(|guest| run(guest, "status").stdout.contains("ask for a new"))
+                .then_some(admitted)
+        });
+        assert_eq!(admitted.len(), 1, "seed {seed}");
+        assert_eq!(listed(&mut pi, "devices", &admitted[0].peer).text("role"), "owner");
+        assert!(open(&mut pi).is_empty());
+    }
 }
 
 #[test]

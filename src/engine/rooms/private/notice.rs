@@ -532,6 +532,11 @@ impl InvitationEntry {
         self.seal_key == NO_SEAL_KEY
     }
 
+    /// Whether the invitation can make any number of owners, as those of version 0.7 and earlier could.
+    pub(super) fn admits_many_owners(&self) -> bool {
+        self.is(Role::Owner) && !self.is_closed && !self.is_once
+    }
+
     /// Whether the invitation has expired at `now`, in seconds since 1970.
     pub(super) fn has_expired(&self, now: u32) -> bool {
         self.expires != 0 && self.expires <= now

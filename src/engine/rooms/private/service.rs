@@ -460,6 +460,7 @@ impl PrivateRooms {
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
         self.has_audience_changed = true;
+        self.needs_amendment |= known.access().is_some_and(Access::admits_many_owners);
         if known.is_given_up || known.is_left {
             known.is_given_up = false;
             known.is_left = false;
@@ -712,9 +713,11 @@ impl PrivateRooms {
             }
             // Wait for a confirmed key, since another owner may have updated the notice already. Merging
             // concurrent notices (forks) and listing newcomers do not wait, because this node may be the only
-            // one that knows of them.
-            let is_ready =
-                known.is_confirmed || access.has_forks() || access.has_other_newcomers(&self.own.peer);
+            // one that knows of them. Nor does limiting an invitation for owners, which the next guest could use.
+            let is_ready = known.is_confirmed
+                || access.has_forks()
+                || access.has_other_newcomers(&self.own.peer)
+                || access.admits_many_owners();
             is_ready && access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer)
         };
         for name in self.rooms.names_of(&should_amend) {

@@ -121,6 +121,10 @@ impl Access {
                 amendment.name_by_invitation(&peer, member.invitation_number, &name, nick_of(&peer));
             }
         }
+        for invitation in amendment.state.invitations.iter_mut().filter(|entry| entry.admits_many_owners()) {
+            invitation.is_once = true;
+            invitation.seal_key = NO_SEAL_KEY.to_vec();
+        }
         amendment.close_used_invitations();
         for (peer, newcomer) in view.awaiting_listing() {
             amendment.list_newcomer(

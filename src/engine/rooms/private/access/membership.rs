@@ -199,7 +199,7 @@ impl Access {
         !was_too_late && !invitation.needs_owner()
     }
 
-    /// Whether this node is an owner and should issue a new notice: to list or name members, close expired
+    /// Whether this node is an owner and should issue a new notice: to list or name members, close or limit
     /// invitations, merge forks, or add the recovery code. `time` is in seconds since 1970.
     pub fn is_untidy(&self, time: u32) -> bool {
         let Some(view) = self.member_view().filter(|view| view.owners_secret.is_some()) else { return false };
@@ -212,6 +212,13 @@ impl Access {
             || self.has_forks()
             || has_unnamed_members
             || view.lacks_code(&self.lineage)
+            || self.admits_many_owners()
+    }
+
+    /// Whether an open invitation can make any number of owners. The next notice limits it to one.
+    pub(in crate::engine::rooms::private) fn admits_many_owners(&self) -> bool {
+        self.member_view()
+            .is_some_and(|view| view.roster().invitations.iter().any(InvitationEntry::admits_many_owners))
     }
 
     /// Like [`Self::is_untidy`], but needs no clock: only a review of the expiries ends an invitation.

@@ -158,7 +158,7 @@ fn a_new_owner_changes_the_room_when_the_first_one_is_gone() {
     assert!(opened.is_owner() && opened.is_untidy(0));
     let notice = change(&second, &mut opened, &Change::Tidy);
     assert!(opened.is_owner() && opened.ticket().is_none());
-    assert_eq!(access.update(&notice, &owner), Ok(Update::State));
+    assert_eq!(access.update(&notice, &owner), Ok(Update::Key), "the used invitation is closed");
     let (guest, plain) = invite(&second, &mut opened, Role::Member);
     assert_eq!(plain.change(&Change::Revoke { keepers: false }, &guest, TIME), Err(Denied::NotInvited));
 }

@@ -45,7 +45,9 @@ impl PrivateRooms {
             return Err(Refusal::TooManyInvitations);
         }
         let mut secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
-        terms.is_once |= role != Role::Keeper && guest.is_some_and(|guest| guest.device().is_some());
+        let names_one_device = role != Role::Keeper && guest.is_some_and(|guest| guest.device().is_some());
+        // Each device that an owner's invitation admits could remove all others.
+        terms.is_once |= role == Role::Owner || names_one_device;
         secret.lifetime = terms.lifetime;
         secret.needs_owner = terms.need_owner();
         let own_nick = self.known(name).and_then(|known| known.sightings.nick(&own));

@@ -49,7 +49,7 @@ fn a_new_owner_takes_no_wrong_seal_beside_a_notice_of_0_4() {
     let mut family = family();
     let forger = family.forger(LAPTOP);
     for secret in [INTRUDER, [67; 32]] {
-        let guest = family.invite(LAPTOP, Role::Owner, None).expect("an owner");
+        let guest = family.invite_owner_with_key(LAPTOP).expect("an owner");
         let (sent, state) = family.sent(LAPTOP);
         let notice = old_notice(&family, if secret == INTRUDER { &state.code_key } else { &[] });
         let lineage = forger.with_wrong_seal(&sent.lineage, secret);

@@ -7,7 +7,7 @@ use super::{
     *,
 };
 use crate::{
-    base::model::recovery_code::RecoveryCode,
+    base::model::{invitation::terms::Terms, recovery_code::RecoveryCode},
     engine::rooms::private::{
         boxes::BoxContent,
         epoch::Epoch,
@@ -114,10 +114,23 @@ impl Family {
 
     /// A new node on the side of its host. `None`: the host cannot invite.
     pub(super) fn invite(&mut self, host: usize, role: Role, name: Option<&str>) -> Option<usize> {
+        self.invite_with_terms(host, role, name, Terms::default())
+    }
+
+    /// A new owner whose invitation opens the notice by itself, as those of earlier versions do.
+    pub(super) fn invite_owner_with_key(&mut self, host: usize) -> Option<usize> {
+        self.invite_with_terms(host, Role::Owner, None, Terms::PAIRED)
+    }
+
+    fn invite_with_terms(
+        &mut self,
+        host: usize,
+        role: Role,
+        name: Option<&str>,
+        terms: Terms,
+    ) -> Option<usize> {
         let (time, name) = (self.time(host), name.map(|name| name.parse().expect("a name")));
-        let secret = self.nodes[host]
-            .invite_with_terms(&room(), role, name.as_ref(), Default::default(), time)
-            .ok()?;
+        let secret = self.nodes[host].invite_with_terms(&room(), role, name.as_ref(), terms, time).ok()?;
         let at = self.add_node();
         self.nodes[at].redeem(&room(), &secret, time).expect("a new invitation");
         (self.secrets[at], self.sides[at]) = (Some(secret), self.sides[host]);

@@ -102,10 +102,10 @@ impl Scene {
             1 => family.recover(PI, &[], &[]),
             _ => family.code = family.renew(PI),
         }
-        for role in [Role::Owner, Role::Member] {
-            family.invite(PI, role, None);
-            past.push(family.sent(PI));
-        }
+        family.invite_owner_with_key(PI);
+        past.push(family.sent(PI));
+        family.invite(PI, Role::Member, None);
+        past.push(family.sent(PI));
         family.add_node();
         Scene { family, past }
     }

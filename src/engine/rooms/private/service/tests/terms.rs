@@ -35,6 +35,29 @@ fn owners_that_were_apart_keep_the_first_guest_of_an_invitation_for_one_use() {
     }
 }
 
+/// Makes an invitation for any number of owners, as version 0.7 did.
+fn invite_many_owners(family: &mut Family) -> Secret {
+    let time = family.time(LAPTOP);
+    let secret = family.access(LAPTOP).expect("an owner").invitation(Role::Owner, time).expect("a seed");
+    family.nodes[LAPTOP].amend(&room(), &Change::Invite(secret.clone()), time).expect("an owner");
+    secret
+}
+
+#[test]
+fn a_stored_invitation_for_many_owners_admits_one_and_only_through_an_owner() {
+    let mut family = Family::new(&[Role::Member]);
+    let secret = invite_many_owners(&mut family);
+    family.restore(LAPTOP, &family.backup(LAPTOP));
+    family.settle();
+    family.part(&[PI]);
+    let [first, second] = [PI; 2].map(|host| come(&mut family, &secret, host));
+    assert!(family.access(first).is_none() && family.access(second).is_none());
+    family.part(&[]);
+    family.settle();
+    let is_owner = |at: &usize| family.access(*at).is_some_and(Access::is_owner);
+    assert_eq!([first, second].iter().filter(|at| is_owner(at)).count(), 1);
+}
+
 #[test]
 fn only_a_notice_that_lists_placeholders_refuses_a_guest_that_waits_for_an_owner() {
     let mut family = Family::new(&[]);
