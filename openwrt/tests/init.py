@@ -106,6 +106,27 @@ class Rooms(unittest.TestCase):
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
+class LostSettings(unittest.TestCase):
+    def test_a_node_whose_file_is_blank_gets_a_fault_and_an_empty_file_of_rooms(self) -> None:
+        script = SCRIPT + """
+            PROG=$1
+            : >"$SKIPPED"; : >"$CONF.new"
+            pass_on_loss uci
+        """
+        for content, has_key, is_lost in [(b"", True, True), (bytes(4096), True, True), (b"\xff" * 512, True, True),
+                                          (b"\xef\xbb\xbf \r\n", True, True), (b"", False, False),
+                                          (b"#\n", True, False), (CONFIG.encode(), True, False)]:
+            with self.subTest(content=content[:8], has_key=has_key), tempfile.TemporaryDirectory() as name:
+                folder = pathlib.Path(name)
+                (folder / "uci").write_bytes(content)
+                if has_key:
+                    (folder / "identity.key").touch()
+                subprocess.run(["sh", "-c", script, "-", WARREN], cwd=folder, check=True)
+                self.assertEqual("uci is empty" in (folder / "skipped").read_text(), is_lost)
+                files = re.findall(r"^room-file (.*)", (folder / "conf.new").read_text(), re.M)
+                self.assertEqual([pathlib.Path(file).read_bytes() for file in files], [b""] if is_lost else [])
+
+
 class Installation(unittest.TestCase):
     def test_only_a_first_one_gets_the_safe_defaults(self) -> None:
         recipe = (FEED / "warren/Makefile").read_text()
