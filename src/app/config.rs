@@ -24,6 +24,7 @@ use crate::{
     },
     base::{
         features,
+        files::os_text,
         logs::LogConfig,
         model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, profile, spelling},
         standard_streams::print_error,
@@ -130,15 +131,23 @@ impl Config {
             Some(path) if file.is_blank() => Some(path.clone()),
             _ => None,
         };
-        blank_files.extend(blank_config.clone());
+        blank_files.extend(blank_config);
+        // A device such as `/dev/null` is empty on purpose.
+        let blank_file = blank_files.iter().find(|path| os_text::decode(path).is_file());
+        let blank_file = if features::ROOMS.is_built {
+            blank_file.or(file::BLANK_ENVIRONMENT_FILE.get()).cloned()
+        } else {
+            None
+        };
         // `empty_file` is the file that should have listed the node's rooms, but is empty.
-        let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
-        if has_only_empty_room_file {
+        let empty_file = if is_in_default_room { all.room_file.clone().or(blank_file.clone()) } else { None };
+        if empty_file.is_some() {
             config.rooms.clear();
         }
         let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
         config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
         config.source.bare_invitations = bare_invitations;
+        config.source.blank_file = blank_file;
         Ok(config)
     }
 }

@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use rustix::fs::FileType;
 use smol::{Executor, Task, future};
 
 use self::{named::PendingServer, supervisor::Deadline};
@@ -28,6 +29,7 @@ use crate::{
     app::{
         cli::{self, NodeOptions},
         config::{
+            file::note_environment_file,
             reload::ReadOptions,
             subcommands::{IdConfig, NatConfig},
         },
@@ -179,8 +181,12 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     }
     // An empty room file is only an error if there is something to send. Otherwise the node still starts,
     // since it may be the only remote access to its machine.
-    let is_piped_chat = || !config.json && !io::stdin().is_terminal();
-    let has_input = config.stdin && (config.rooms.is_empty() || is_piped_chat());
+    let mut has_input = config.stdin && !config.json && !io::stdin().is_terminal();
+    // A supervisor gives its service /dev/null, whose end would stop a node that has lost the option `no-stdin`.
+    if features::ROOMS.is_built && has_input && config.source.blank_file.is_some() && is_input_a_device() {
+        config.stdin = false;
+        has_input = false;
+    }
     if let Some(file) = &config.source.empty_file
         && (has_input || !config.publish.is_empty())
     {
@@ -194,6 +200,12 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     node(config, trim, None)
 }
 
+/// Whether standard input is a device, as opposed to a pipe, a socket or a file.
+fn is_input_a_device() -> bool {
+    rustix::fs::fstat(io::stdin())
+        .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice)
+}
+
 /// Builds a node's configuration from the command line and the configuration file. Without `--config`,
 /// `warren run` reads the user's default file.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
@@ -204,6 +216,11 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
         if args.config.is_none() && args.mode == cli::Mode::Run { settings::user_file() } else { None };
     if default_file.is_some() {
         args.config.clone_from(&default_file);
+    }
+    if features::ROOMS.is_built
+        && let Some(file) = &args.config
+    {
+        note_environment_file(&os_text::decode(file));
     }
     if !args.check {
         // A node must not block on standard error, so write to it from a thread.

@@ -52,7 +52,7 @@ impl RoomClient {
 
     pub(crate) fn join(&self) -> Reply<Joined> {
         let RoomClient { node, room } = self.clone();
-        Box::pin(async move { node.join(room).await })
+        Box::pin(async move { node.join_named(room).await })
     }
 
     /// Starts delivering the room's messages from `start` to the reader that [`Self::envelopes`] returned.

@@ -179,9 +179,11 @@ impl From<Refusal> for Error {
             | Refusal::NotPrivate(_)
             | Refusal::NotAMember(_) => ErrorKind::Invalid,
             Refusal::NameTaken(_) => ErrorKind::InUse,
-            Refusal::NotAdmitted(_) | Refusal::NotOwner(_) | Refusal::Expired(_) | Refusal::IsOwner(_) => {
-                ErrorKind::Denied
-            }
+            Refusal::NotAdmitted(_)
+            | Refusal::Withheld { .. }
+            | Refusal::NotOwner(_)
+            | Refusal::Expired(_)
+            | Refusal::IsOwner(_) => ErrorKind::Denied,
             Refusal::Undelivered(_) | Refusal::NoPayload(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,
             Refusal::NotBuilt(_) | Refusal::NoQueue(_) => ErrorKind::Unsupported,

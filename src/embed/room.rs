@@ -227,7 +227,8 @@ impl Room {
         self.invitation(None, None).await
     }
 
-    /// Invites another owner of a private room, who can invite and remove members.
+    /// Invites another owner of a private room, who can invite and remove members. The invitation admits one device, and
+    /// only while an owner is online.
     pub async fn invite_owner(&self) -> Result<Invitation> {
         self.invitation(Some(Role::Owner), None).await
     }
@@ -414,10 +415,14 @@ impl Warren {
     /// that after an invitation, too: an invitation that is truncated after the room's name leads to a public room,
     /// unless this node has a private room already and so refuses it.
     ///
+    /// A state directory that `warren restore` has filled may lack a private room. The node then refuses each name that it
+    /// does not know, until it gets an invitation or you call [`join_public`](Self::join_public).
+    ///
     /// Only members know that an invitation was revoked, so you learn of that later, from [`Room::publish`].
     ///
     /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired or truncated invitation,
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired or truncated invitation
+    /// and for such a name,
     /// [`InUse`](crate::ErrorKind::InUse) if another room here has the invitation's name, and
     /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
     pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
@@ -426,9 +431,24 @@ impl Warren {
         let joined = if model::Invitation::is_meant(text) {
             client.accept(text.parse().map_err(Error::invalid)?).await?
         } else {
-            client.join(model::Room::read(text).map_err(Error::invalid)?).await?
+            client.join_named(model::Room::read(text).map_err(Error::invalid)?).await?
         };
         Ok(self.joined(joined))
+    }
+
+    /// Joins the public room of a name, which anybody can read, even if the node was restored from a backup that does not
+    /// know the name. From then on, [`join`](Self::join) leads there too.
+    ///
+    /// # Errors
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`InUse`](crate::ErrorKind::InUse) if the node has a private room of this
+    /// name, and [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
+    pub async fn join_public(&self, name: impl AsRef<str>) -> Result<Room> {
+        let name = model::Room::read(name.as_ref()).map_err(Error::invalid)?;
+        let client = self.new_client();
+        if client.has_private_room(name.clone()).await? {
+            return Err(Refusal::NameTaken(name).into());
+        }
+        Ok(self.joined(client.join(name).await?))
     }
 
     /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.

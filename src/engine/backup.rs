@@ -13,6 +13,7 @@ mod locating;
 mod names;
 pub(crate) mod places;
 mod restoring;
+mod room_names;
 mod stage;
 mod taking;
 

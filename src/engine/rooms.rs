@@ -36,7 +36,7 @@ pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::{link_progress::LinkProgress, received_commands::ReceivedCommands},
     service::{
-        Arrival, Outcome, Progress,
+        Arrival, Intent, Outcome, Progress,
         bridge::{Bridge, BridgedMessage, FarEnd, Read},
     },
     settings::Settings,

@@ -1,6 +1,7 @@
 //! `warren backup` and `warren restore`: what they take, and what they refuse.
 
 mod damage;
+mod public_rooms;
 mod running;
 
 use std::{

@@ -520,7 +520,7 @@ fn sighup_reloads_and_an_invalid_file_changes_no_room() {
 #[test]
 fn the_log_level_changes_while_it_runs() {
     let dir = Arc::new(Dir::new());
-    let (path, file) = (dir.path("control"), dir.file("warren.conf", "", 0o644));
+    let (path, file) = (dir.path("control"), dir.file("warren.conf", "# no options\n", 0o644));
     let words = ["run", "--no-stdin", "--listen", LOOPBACK, "--control", &path, "--config", &file];
     let node = Program::start("quiet", &dir, &words);
     until("the socket", || Path::new(&path).exists().then_some(()));

@@ -4,7 +4,7 @@ use std::{fs, process::Command, sync::Arc};
 
 use crate::{
     home::{RUN, stop},
-    net::{Dir, Ended, Node, Program, finish, finish_command, warren},
+    net::{Dir, Ended, Node, PATIENCE, Program, finish, finish_command, warren},
 };
 
 /// A user's machine, and a stranger in the public rooms `den` and `square`.
@@ -157,7 +157,12 @@ fn empty_missing_and_cut_values_are_errors() {
         assert_eq!(ended.code, Some(2), "{options:?}: {ended:?}");
     };
     for option in ["--room-file", "--config"] {
-        [&empty, &missing, ""].into_iter().for_each(|file| refuses(&[option, file]));
+        for file in [&missing, ""] {
+            refuses(&[option, file]);
+        }
+        refuses(&[option, &empty, "--publish", "a secret"]);
+        let mut pipe = Program::start("pipe", &home.dir, &[&RUN[..], &[option, &empty]].concat());
+        assert_eq!(pipe.ends_within(PATIENCE), Some(2), "{option}");
     }
     for room in ["", " ", "warren:den?", "warren:den?p.", "warren:den?p=", "warren:den%3Fp", "warren%3Aden%3"]
     {
@@ -171,7 +176,7 @@ fn empty_missing_and_cut_values_are_errors() {
 }
 
 #[test]
-fn a_node_whose_files_have_lost_its_rooms_is_in_none() {
+fn a_node_whose_files_have_lost_its_rooms_is_in_no_public_one() {
     let home = Home::new();
     stop(home.founder(&[]));
     home.dir.configure("nick ada");
@@ -189,11 +194,13 @@ fn a_node_whose_files_have_lost_its_rooms_is_in_none() {
             );
         }
         stop(node);
-        let mut service =
-            Program::start("service", &home.dir, &[&RUN[..], &["--no-stdin", option, &file]].concat());
-        service.line_with("listening");
-        assert_eq!(finish(&home.dir, &["ctl", "rooms"]).stdout, "in no room\n");
-        service.until_logged("names no room");
+        home.dir.file("file", "", 0o600);
+        let mut service = home.node(&[option, &file]);
+        // The reload has taken the node out of the room of the first file.
+        let expected: &[&str] = if option == "--config" { &["den"] } else { &[] };
+        assert_eq!(rooms(&mut service, "rooms"), expected);
+        service.program.until_logged("is empty");
+        stop(service);
     }
     home.dir.file("state/warren/remembered", "", 0o600);
     assert!(rooms(&mut home.node(&["--remember"]), "rooms").is_empty());

@@ -314,3 +314,26 @@ fn a_leaf_and_its_hub_exchange_values() {
         hub.shutdown().await
     });
 }
+
+#[test]
+fn a_restored_node_joins_an_unknown_public_room_only_on_purpose() {
+    run(async {
+        let [old, new] = [Scratch::new(), Scratch::new()];
+        let ada = builder("ada").state_dir(&old.0).spawn().await?;
+        ada.join("square").await?;
+        ada.shutdown().await?;
+        let backup = old.0.join("saved");
+        for (verb, dir) in [("backup", &old.0), ("restore", &new.0)] {
+            let ended = Command::new(PROGRAM).args([verb, "--state-dir"]).args([dir, &backup]).output();
+            assert!(ended.as_ref().is_ok_and(|ended| ended.status.success()), "{ended:?}");
+        }
+        let ada = builder("ada").state_dir(&new.0).spawn().await?;
+        ada.join("square").await?;
+        assert_eq!(kind(ada.join("family").await), Some(ErrorKind::Denied));
+        ada.join_public("family").await?;
+        assert!(!ada.join("family").await?.is_private());
+        ada.create_private("home").await?;
+        assert_eq!(kind(ada.join_public("home").await), Some(ErrorKind::InUse));
+        ada.shutdown().await
+    });
+}

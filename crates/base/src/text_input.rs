@@ -44,6 +44,12 @@ pub fn read(path: &Path, max_bytes: u64) -> Result<String, String> {
     Ok(text)
 }
 
+/// Whether bytes have no text at all, not even a comment: only white space, byte-order marks, and the NULs or
+/// invalid bytes that a power cut leaves in place of a file's contents.
+pub fn has_no_text(bytes: &[u8]) -> bool {
+    decode(bytes).chars().all(|c| is_blank(c) || matches!(c, '\0' | '\u{fffd}'))
+}
+
 /// Decodes a file, converts its line ends to LF, and trims each line. Invalid bytes become U+FFFD.
 pub fn decode(bytes: &[u8]) -> String {
     normalize(bytes).0

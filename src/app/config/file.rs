@@ -1,7 +1,10 @@
 //! Reads the configuration file, which has the options of the command line, one per line, and the file of
 //! `--room-file`. Errors name the line that has caused them.
 
-use std::path::PathBuf;
+use std::{
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use super::check;
 use crate::{
@@ -12,8 +15,9 @@ use crate::{
     base::{
         features,
         files::os_text,
-        model::limits::ROOM_NAME_BYTES,
+        model::{Room, limits::ROOM_NAME_BYTES},
         standard_streams::print_error,
+        store,
         text_input::{self, entries, without_comment},
     },
     engine::{
@@ -21,6 +25,10 @@ use crate::{
         settings::{ConfigError, rooms::named_rooms},
     },
 };
+
+/// The environment file of this process's service, if it was blank at the start. The service manager reads that file
+/// only then, so a reload must not see a later repair.
+pub(super) static BLANK_ENVIRONMENT_FILE: OnceLock<String> = OnceLock::new();
 
 /// The path and text of a configuration file. The default value stands for no file.
 #[derive(Default)]
@@ -37,8 +45,7 @@ impl ConfigFile {
         let mut values = Values::new();
         if let Some(path) = &given.config {
             file.path = os_text::decode(path);
-            file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
-                .map_err(|why| ConfigError::File { file: path.into(), why })?;
+            file.text = read_text(&file.path).map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
         for (number, line) in option_lines(&file.text) {
             let added = match line.name.as_str() {
@@ -93,6 +100,29 @@ impl ConfigFile {
     }
 }
 
+/// Whether a path leads to a regular file without even a comment, as after a power cut.
+pub(in crate::app) fn is_blank(path: &Path) -> bool {
+    // The size of an empty file tells enough, even if this user may not read the file.
+    let has_no_text =
+        || store::read(path, limits::CONFIG_FILE_BYTES).is_ok_and(|bytes| text_input::has_no_text(&bytes));
+    path.metadata().is_ok_and(|about| about.is_file() && (about.len() == 0 || has_no_text()))
+}
+
+/// Checks the environment file that belongs to a configuration file: `warren.env` beside `warren.conf`, from which the
+/// system service gets `--no-public-rooms`.
+pub(in crate::app) fn note_environment_file(config: &Path) {
+    let path = config.with_extension("env");
+    if config.ends_with("warren.conf") && is_blank(&path) {
+        BLANK_ENVIRONMENT_FILE.get_or_init(|| os_text::encode(path));
+    }
+}
+
+/// Reads a file of options or rooms. A blank one is no error, since the node may be the only way to its machine.
+fn read_text(path: &Path) -> Result<String, String> {
+    text_input::read(path, limits::CONFIG_FILE_BYTES)
+        .or_else(|why| if is_blank(path) { Ok(String::new()) } else { Err(why) })
+}
+
 /// Whether the text of a configuration file sets `--no-public-rooms`, or has an invalid line that seems meant
 /// to. The other lines need not be valid, since an error in them may be the reason why no node is running.
 pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
@@ -141,7 +171,7 @@ pub(in crate::app) fn option_names(bytes: &[u8]) -> Vec<String> {
 /// Reads the rooms and invitations in the file of `--room-file`.
 pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
-    let text = text_input::read(&os_text::decode(path), limits::CONFIG_FILE_BYTES).map_err(error)?;
+    let text = read_text(&os_text::decode(path)).map_err(error)?;
     let mut rooms = Vec::new();
     for (number, line) in entries(&text) {
         let room = without_comment(line).to_owned();
@@ -155,6 +185,25 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
         rooms.push(room);
     }
     Ok(rooms)
+}
+
+/// Returns the rooms that a node without private rooms enters as public ones, given the texts of its configuration
+/// file and its file of rooms.
+pub(in crate::app) fn public_rooms_in(config: &str, room_file: &str) -> Vec<Room> {
+    let mut values = Values::new();
+    let is_valid =
+        option_lines(config).all(|(_, line)| line.add(Mode::Run, &mut values, &|_| Ok(())).is_ok());
+    let mut options = NodeOptions::given(Mode::Run, &values);
+    if !is_valid || options.no_public_rooms {
+        return Vec::new();
+    }
+    options.room.extend(entries(room_file).map(|(_, line)| without_comment(line).to_owned()));
+    if options.mqtt_public {
+        options.room.extend(options.mqtt_room.take());
+    }
+    let mut named = named_rooms(&options.room, &[]).unwrap_or_default();
+    named.rooms.retain(|room| named.secrets.iter().all(|(private, _)| private != room));
+    named.rooms
 }
 
 /// Whether a file has comments and nothing else, and so is empty on purpose.

@@ -72,6 +72,7 @@ impl ReadOptions {
             bare_invitations: Vec::new(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
+            blank_file: None,
             skipped: all.skipped.clone(),
             has_web_grants: all.web_grants,
             has_exec_names: features::EXEC.is_built

@@ -563,7 +563,7 @@ fn code(refusal: &Refusal) -> &'static str {
         | Refusal::PlainOnly
         | Refusal::LeafName(_)
         | Refusal::Private(_) => "private",
-        Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
+        Refusal::Closed(_) | Refusal::NotAdmitted(_) | Refusal::Withheld { .. } => "closed",
         Refusal::NotBuilt(_) => "not_built",
         Refusal::NotOwner(_) | Refusal::GrantsPermissions(_) | Refusal::LocalOnly => "not_owner",
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",

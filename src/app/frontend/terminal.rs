@@ -482,7 +482,10 @@ fn apply_answer(
 /// Handles a refusal. If a room that may be private could not be stored or joined, it still becomes
 /// `current`: the next lines are meant for it, and must not go to the previous room.
 fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) {
-    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
+    if let Refusal::NotStored(_)
+    | Refusal::NotAdmitted(_)
+    | Refusal::Withheld { .. }
+    | Refusal::NoPublicRooms(_) = refusal
         && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) =
             room_change
     {

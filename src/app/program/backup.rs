@@ -165,6 +165,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         history: path("history", args.history)?,
         with_history: !args.no_history,
         may_replace: args.replace,
+        public_rooms_in: file::public_rooms_in,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
     // Permanent files are the state files with data that a node never deletes. The file `leaves` shows that

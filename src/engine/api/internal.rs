@@ -44,6 +44,7 @@ pub(crate) enum InternalRequest {
     CreatePrivate(Room, AnswerSender),
     OpenStream(OpenChannel<Duplex>, Arc<Failure>, AnswerSender),
     ServeStreams(Box<StreamService>, Responder<()>),
+    CheckNamedRoom(Room, Responder<()>),
     HasPrivateRoom(Room, Responder<bool>),
     IsNewcomer(Responder<bool>),
     IsOnline(PeerId, Responder<Option<bool>>),
@@ -105,7 +106,9 @@ impl InternalRequest {
             | Self::Scan(_, answer)
             | Self::CreatePrivate(_, answer)
             | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),
-            Self::ServeStreams(_, responder) | Self::Ready(responder) => responder.send(Err(refusal)),
+            Self::ServeStreams(_, responder)
+            | Self::CheckNamedRoom(_, responder)
+            | Self::Ready(responder) => responder.send(Err(refusal)),
             Self::HasPrivateRoom(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
             Self::IsOnline(_, responder) => responder.send(Err(refusal)),
             Self::TakeUnread(responder) => responder.send(Err(refusal)),
@@ -147,6 +150,12 @@ impl Handle {
     /// Offers a service as [`TunnelCommand::Serve`](super::TunnelCommand::Serve) does, with any receiver of calls.
     pub(crate) async fn serve_streams(&self, service: StreamService) -> Result<(), Refusal> {
         self.call(|responder| InternalRequest::ServeStreams(Box::new(service), responder)).await
+    }
+
+    /// Fails unless an option or a program may lead the node into a room by its name. Such a caller asks before it
+    /// sends [`Command::Join`](super::Command::Join), which stands for the user's own choice.
+    pub(crate) async fn check_named_room(&self, room: Room) -> Result<(), Refusal> {
+        self.call(|responder| InternalRequest::CheckNamedRoom(room, responder)).await
     }
 
     /// Whether the node has a private room of this name.

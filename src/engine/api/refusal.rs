@@ -117,6 +117,14 @@ pub(crate) enum Refusal {
         suggestion(meant.as_ref())
     )]
     NewPublicRoom { room: Room, meant: Option<Room> },
+    /// The node may have forgotten that this name was private, because it was restored from a backup, or because the
+    /// file of options `blank_file` is blank.
+    #[error(
+        "'{room}' may have been a private room, and stays closed: {}. For the public room, which anybody can read, \
+         run 'warren join {room}' once",
+        doubt(blank_file.as_deref())
+    )]
+    Withheld { room: Room, blank_file: Option<String> },
     /// The node cannot read this private room at present.
     #[error(
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
@@ -194,6 +202,16 @@ fn suggestion(meant: Option<&Room>) -> String {
     match meant {
         Some(meant) => format!("did you mean the private room '{meant}'?"),
         None => "check the name.".into(),
+    }
+}
+
+/// Returns the cause of [`Refusal::Withheld`], and the way back into a private room.
+fn doubt(blank_file: Option<&str>) -> String {
+    match blank_file {
+        Some(file) => format!("'{file}' is empty; put its options back"),
+        None => {
+            "the node was restored from a backup that does not know it; join it with a new invitation".into()
+        }
     }
 }
 

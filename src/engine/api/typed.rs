@@ -62,6 +62,12 @@ impl Handle {
         expect_joined(self.request(Command::Join(room)).await)
     }
 
+    /// Joins a room that an option or a program names. See [`Self::check_named_room`].
+    pub(crate) async fn join_named(&self, room: Room) -> Result<Joined, Refusal> {
+        self.check_named_room(room.clone()).await?;
+        self.join(room).await
+    }
+
     /// Sends [`Command::Accept`].
     pub(crate) async fn accept(&self, invitation: Invitation) -> Result<Joined, Refusal> {
         expect_joined(self.request(Command::Accept(invitation)).await)

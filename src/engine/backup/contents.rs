@@ -99,6 +99,8 @@ impl Contents {
         if Path::new(&text).parent() == Some(&Path::new(names::STATE).join(names::CONFIGURATION))
             && let Some(option) = names::OPTION_FILES.into_iter().find(|option| *option == name)
             && !self.option_files.contains(&option)
+            // A blank file of options must not replace the good one of an earlier backup.
+            && !(matches!(option, "config" | "room-file") && text_input::has_no_text(&bytes))
         {
             self.option_files.push(option);
         }

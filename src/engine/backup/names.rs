@@ -14,6 +14,8 @@ pub(super) const PLACES: &str = "places";
 pub(super) const STATE_DIR_SUFFIX: &str = ".state-dir";
 /// Records how far the node has numbered its messages.
 pub(super) const RUNS: &str = "runs";
+/// Records which names of rooms are private, and which are public.
+pub(super) const ROOM_NAMES: &str = "private-rooms.names";
 /// The folder of the files that were received from peers.
 pub(super) const RECEIVED: &str = "files";
 /// The folder of the node's [`OPTION_FILES`], in a backup and after a restore. No node reads it unless its options say so.
@@ -61,7 +63,16 @@ pub(super) fn belongs_to_history(name: &str) -> bool {
 /// Whether this is the name of a damaged file that a node has set aside, and that held user data rather than
 /// a cache.
 pub(super) fn indicates_data_loss(name: &str) -> bool {
-    let caches = ["clock", "known-boards", "peers", "peers.mainline", "proxy-networks", RUNS, "web-token"];
+    let caches = [
+        "clock",
+        "configured-rooms",
+        "known-boards",
+        "peers",
+        "peers.mainline",
+        "proxy-networks",
+        RUNS,
+        "web-token",
+    ];
     name.split_once(".damaged").is_some_and(|(file, _)| !caches.contains(&file))
 }
 

@@ -19,11 +19,11 @@ use super::{
     format::Reader,
     names,
     places::{self, ExternalPaths},
-    shown,
+    room_names, shown,
     stage::Stage,
 };
 use crate::{
-    base::{files, store},
+    base::{files, model::Room, store},
     engine::{rooms::endings, settings::Kept},
 };
 
@@ -37,6 +37,8 @@ pub(crate) struct Destination {
     pub(crate) with_history: bool,
     /// Whether existing files may be moved aside.
     pub(crate) may_replace: bool,
+    /// Returns the public rooms that the texts of a configuration file and of a file of rooms name.
+    pub(crate) public_rooms_in: fn(&str, &str) -> Vec<Room>,
 }
 
 /// Verifies a backup without restoring it, and returns its summary.
@@ -98,7 +100,8 @@ pub(crate) fn restore(
     let contents = reader.finish()?;
     // The file `runs` records how far the node has numbered its messages. A backup leaves it out, since an
     // old copy would be wrong, so a special version for a restored node is written here.
-    state_stage.write(names::RUNS, &endings::file_after_restore())?;
+    state_stage.write(Path::new(names::RUNS), &endings::file_after_restore())?;
+    room_names::prepare(&state_stage, &contents, &destination.dir, destination.public_rooms_in)?;
     for stage in history_stage.iter().chain([&state_stage]) {
         stage.check(destination.may_replace)?;
         stage.sync()?;

@@ -7,7 +7,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
-    io::{self, Write},
+    io::{self, Read, Write},
     os::unix::{
         ffi::OsStrExt,
         fs::{MetadataExt, fchown},
@@ -30,12 +30,15 @@ use super::{
 use crate::base::{
     files::{self, archive::open_in, durable, traits::Kind},
     identity::RESTORE_STAGE,
-    store,
+    store, text_input,
 };
 
 /// Maximum number of entries of one directory that a restore moves, holding their names in memory. A history
 /// of version 0.3 has many files.
 const MAX_MOVED_ENTRIES: usize = 16 * 1024;
+
+/// Maximum number of bytes that are read of a staged text. A node refuses larger files of options or names.
+const MAX_TEXT_BYTES: u64 = 1 << 20;
 
 /// Whether the entry with this name and path must be moved aside even if the backup has no entry of that
 /// name.
@@ -90,10 +93,23 @@ impl Stage {
         Ok(())
     }
 
-    /// Writes a file that does not come from the backup.
-    pub(super) fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        let written = self.create(Path::new(name), Kind::File).and_then(|mut file| file.write_all(bytes));
+    /// Writes a file of the top level that does not come from the backup, or replaces one that does.
+    pub(super) fn write(&self, name: &Path, bytes: &[u8]) -> Result<()> {
+        // Usually there is nothing to remove.
+        let _ = rustix::fs::unlinkat(&self.folder, name, AtFlags::empty());
+        let written = self.create(name, Kind::File).and_then(|mut file| file.write_all(bytes));
         written.map_err(|e| cannot("write", &self.path.join(name), e))
+    }
+
+    /// Returns the text of a staged file, or `None` if the backup has no such file.
+    pub(super) fn read_text(&self, path: &Path) -> Option<String> {
+        let mut entry = self.folder.try_clone().ok()?;
+        for name in path {
+            entry = open_in(&entry, name.as_bytes(), OFlags::RDONLY).ok()?;
+        }
+        let mut bytes = Vec::new();
+        entry.take(MAX_TEXT_BYTES).read_to_end(&mut bytes).ok()?;
+        Some(text_input::decode(&bytes))
     }
 
     /// Fails if existing files conflict with the restore and may not be replaced, or if the staging folder

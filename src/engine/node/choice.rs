@@ -1,13 +1,13 @@
 //! Owns the user's choices that outlast a restart: the nickname, the rooms, and whether to use the mainline
 //! DHT.
 //!
-//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The *paired rooms* are the
-//! private rooms that the node has entered by a pairing or a command.
+//! The choices are stored in [`Remembered`] and two [`RoomList`]s. The *paired rooms* are the private rooms that
+//! the node has entered by a pairing or a command, and the *configured rooms* those to which its options led.
 
 use libp2p::PeerId;
 
 use super::{
-    paired_rooms::{PairedRooms, Reply},
+    paired_rooms::{Reply, RoomList},
     remembered::Remembered,
 };
 use crate::{
@@ -30,8 +30,8 @@ pub(super) struct Choices {
     nick: Nick,
     /// The nickname of a user who has chosen none.
     default_nick: Nick,
-    paired_rooms:
-        Optional<PairedRooms, { (features::PAIRING.is_built && features::ROOMS.is_built) as usize }>,
+    paired_rooms: Optional<RoomList, { (features::PAIRING.is_built && features::ROOMS.is_built) as usize }>,
+    configured_rooms: Optional<RoomList, { features::PRIVATE.is_built as usize }>,
     /// Whether a room may need the mainline DHT, and the user has not chosen since that became known.
     is_mainline_wanted: bool,
 }
@@ -40,8 +40,9 @@ impl Choices {
     pub(super) fn open(config: &Config, default_nick: Nick) -> Self {
         let remembered = Remembered::open(config);
         let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| default_nick.clone());
-        let paired_rooms = Optional::new(|| PairedRooms::open(config.kept.as_ref(), &config.faults));
-        Choices { remembered, nick, default_nick, paired_rooms, is_mainline_wanted: false }
+        let paired_rooms = Optional::new(|| RoomList::paired(config.kept.as_ref(), &config.faults));
+        let configured_rooms = Optional::new(|| RoomList::configured(config.kept.as_ref(), &config.faults));
+        Choices { remembered, nick, default_nick, paired_rooms, configured_rooms, is_mainline_wanted: false }
     }
 
     pub(super) fn nick(&self) -> &Nick {
@@ -59,7 +60,21 @@ impl Choices {
 
     /// Returns the private rooms that a node which runs as a service joins again after a restart.
     pub(super) fn paired_rooms(&self) -> &[Room] {
-        self.paired_rooms.get().map_or(&[], PairedRooms::rooms)
+        self.paired_rooms.get().map_or(&[], RoomList::rooms)
+    }
+
+    /// Returns the private rooms that the node joins again if its options are lost.
+    pub(super) fn configured_rooms(&self) -> &[Room] {
+        self.configured_rooms.get().map_or(&[], RoomList::rooms)
+    }
+
+    pub(super) fn set_configured_rooms(&mut self, rooms: Vec<Room>) {
+        self.configured_rooms.with(|configured| configured.set(rooms));
+    }
+
+    /// Adds a room to the configured ones. `joined_rooms` lists all rooms that the node is in.
+    pub(super) fn add_configured_room(&mut self, room: &Room, joined_rooms: &[Room]) {
+        self.configured_rooms.with(|configured| configured.add(room, joined_rooms));
     }
 
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
@@ -72,9 +87,10 @@ impl Choices {
         self.remembered.on_joined(room, joined_rooms);
     }
 
-    /// Removes a room from the remembered ones.
+    /// Removes a room from the remembered and the configured ones.
     pub(super) fn forget_room(&mut self, room: &Room) {
         self.remembered.on_left(room);
+        self.configured_rooms.with(|configured| configured.remove(room));
     }
 
     /// Adds a room to the paired ones. `joined_rooms` lists all rooms that the node is in.
@@ -179,12 +195,12 @@ impl Choices {
 
     /// Reads the file `paired-rooms` if it has just become readable, and returns whether it has.
     pub(super) fn take_recovered_paired_rooms(&mut self) -> bool {
-        self.paired_rooms.get_mut().is_some_and(PairedRooms::take_recovered)
+        self.paired_rooms.get_mut().is_some_and(RoomList::take_recovered)
     }
 
     /// Returns a future for the result of the pending writes to the file `paired-rooms`.
     pub(super) fn paired_rooms_written(&self) -> Option<Written> {
-        self.paired_rooms.get().map(PairedRooms::written)
+        self.paired_rooms.get().map(RoomList::written)
     }
 
     /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
@@ -196,8 +212,9 @@ impl Choices {
         after_writes(writes, reports_failure, answer)
     }
 
-    /// Waits until both files are written.
+    /// Waits until the files are written.
     pub(super) async fn flush(&mut self) {
+        self.configured_rooms.run(|configured| configured.flush()).await;
         self.paired_rooms.run(|paired| paired.flush()).await;
         // Builds without these features never open the file `remembered`.
         if features::MAINLINE.is_built || features::HISTORY.is_built {

@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::{
     device_list::{PermissionList, read_list},
-    paired_rooms::PairedRooms,
+    paired_rooms::RoomList,
     remembered::Remembered,
 };
 use crate::{
@@ -43,7 +43,7 @@ pub(crate) fn contact_files() -> Vec<Vec<u8>> {
 /// Parses the input as the files `remembered` and `paired-rooms`. Returns whether either accepted it.
 pub(crate) fn rooms(input: &[u8]) -> bool {
     let paired = with_file("paired-rooms", input, |dir| {
-        PairedRooms::open(Some(&Kept::in_dir(dir)), &Default::default()).rooms().to_vec()
+        RoomList::paired(Some(&Kept::in_dir(dir)), &Default::default()).rooms().to_vec()
     });
     assert!(paired.len() <= limits::ROOMS);
     let is_remembered = round_trip(input, &|bytes| {

@@ -4,10 +4,15 @@
 //! A node that runs as a system service joins these rooms again after a restart, since no user is there to do
 //! that.
 //!
+//! The file `configured-rooms` lists the private rooms that the options have led to. A node joins those only if its
+//! options are lost.
+//!
 //! ```text
 //! warren paired rooms 1
 //! family
 //! ```
+
+use std::path::PathBuf;
 
 use async_channel::Sender;
 
@@ -26,28 +31,38 @@ use crate::{
     },
 };
 
-const HEADER: &str = "warren paired rooms 1";
+const PAIRED_HEADER: &str = "warren paired rooms 1";
+const CONFIGURED_HEADER: &str = "warren configured rooms 1";
 
 /// The channel for the answer to a command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
-/// The list of the paired rooms, and its file.
-pub(super) struct PairedRooms {
+/// A list of private rooms, and its file.
+pub(super) struct RoomList {
     file: StateFile,
+    /// The first line of the file.
+    header: &'static str,
     /// The rooms, the oldest first.
     rooms: Vec<Room>,
     /// The rooms that were left while the file could not be read.
     left_while_unreadable: Vec<Room>,
 }
 
-impl PairedRooms {
-    pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
-        let path = kept.map(|kept| kept.named("paired-rooms"));
-        if let Some(path) = &path {
-            files::remove_leftovers(path);
-        }
-        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
-        let mut this = PairedRooms { file, rooms: Vec::new(), left_while_unreadable: Vec::new() };
+impl RoomList {
+    /// Opens the file `paired-rooms`.
+    pub(super) fn paired(kept: Option<&Kept>, faults: &FaultList) -> Self {
+        let path = tidy_path(kept, "paired-rooms");
+        Self::new(StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults), PAIRED_HEADER)
+    }
+
+    /// Opens the file `configured-rooms`, which each start with sound options can write again.
+    pub(super) fn configured(kept: Option<&Kept>, faults: &FaultList) -> Self {
+        let path = tidy_path(kept, "configured-rooms");
+        Self::new(StateFile::open_cache(path.as_deref(), REMEMBERED_FILE_BYTES, faults), CONFIGURED_HEADER)
+    }
+
+    fn new((file, bytes): (StateFile, Option<Vec<u8>>), header: &'static str) -> Self {
+        let mut this = RoomList { file, header, rooms: Vec::new(), left_while_unreadable: Vec::new() };
         this.read(bytes);
         this
     }
@@ -65,7 +80,7 @@ impl PairedRooms {
     /// Adds the rooms in the file's contents to the list.
     fn read(&mut self, bytes: Option<Vec<u8>>) {
         if let Some(bytes) = bytes
-            && !parse(&bytes, &mut self.rooms)
+            && !parse_list(&bytes, self.header, &mut self.rooms)
         {
             self.file.set_damaged();
         }
@@ -106,8 +121,16 @@ impl PairedRooms {
         }
     }
 
+    /// Replaces the list.
+    pub(super) fn set(&mut self, rooms: Vec<Room>) {
+        if self.rooms != rooms {
+            self.rooms = rooms;
+            self.save();
+        }
+    }
+
     fn save(&self) {
-        let mut text = format!("{HEADER}\n");
+        let mut text = format!("{}\n", self.header);
         for room in &self.rooms {
             text.extend([room.as_str(), "\n"]);
         }
@@ -115,9 +138,20 @@ impl PairedRooms {
     }
 }
 
-/// Adds the rooms of a file to a list. Returns whether all of the file was understood.
+/// Returns the path of a state file, and removes what interrupted writes have left beside it.
+fn tidy_path(kept: Option<&Kept>, name: &str) -> Option<PathBuf> {
+    let path = kept?.named(name);
+    files::remove_leftovers(&path);
+    Some(path)
+}
+
+/// Adds the rooms of the file `paired-rooms` to a list. Returns whether all of the file was understood.
 pub(crate) fn parse(bytes: &[u8], rooms: &mut Vec<Room>) -> bool {
-    text_input::read_lines(bytes, HEADER, &mut |line| {
+    parse_list(bytes, PAIRED_HEADER, rooms)
+}
+
+fn parse_list(bytes: &[u8], header: &str, rooms: &mut Vec<Room>) -> bool {
+    text_input::read_lines(bytes, header, &mut |line| {
         let room = line.parse().ok()?;
         if !rooms.contains(&room) {
             if rooms.len() >= limits::ROOMS {
@@ -137,7 +171,7 @@ mod tests {
     fn rooms_that_were_left_make_way_when_the_list_is_full() {
         let rooms: Vec<Room> =
             (0..=limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
-        let mut paired = PairedRooms::open(None, &FaultList::default());
+        let mut paired = RoomList::paired(None, &FaultList::default());
         rooms.iter().for_each(|room| paired.add(room, &rooms[..1]));
         assert!(paired.rooms().iter().eq([&rooms[0], &rooms[limits::ROOMS]]));
     }

@@ -258,6 +258,7 @@ impl RoomServices {
         self.transfers.with(|transfers| transfers.take_recovered(&self.rooms));
         self.join_recovered_rooms(node);
         self.rooms.review_faults(&node.api.faults);
+        configured_rooms::report_doubt(node.config, &self.rooms, &node.api.faults);
         self.review_leaves(node);
         self.review_muted_leaves();
     }

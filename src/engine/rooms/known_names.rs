@@ -11,9 +11,10 @@
 //! A *deleted* name is that of a private room which the user has deleted. Scripts may still write to it, so only a
 //! `join` or an option may enter the public room of that name.
 //!
-//! A node that never had a private room has no such file.
+//! A restore puts an empty file beside the list, the [`restore_mark`]. It says that the list may lack private
+//! names, for as long as the state lives.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::limits;
 use crate::{
@@ -45,8 +46,12 @@ pub(super) struct KnownNames {
     /// The deleted names, oldest first. They are not among `names`.
     deleted: Vec<Room>,
     pub(super) file: StateFile,
-    /// Whether the file has to be written.
+    /// Whether the names have changed since the last [`Self::save`].
     is_changed: bool,
+    /// The current contents of the file. An unchanged text is not written again, to spare the flash.
+    file_text: String,
+    /// Whether the list has a [`restore_mark`].
+    is_restored: bool,
 }
 
 impl KnownNames {
@@ -59,12 +64,19 @@ impl KnownNames {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let (entries, is_intact) = parse(&text_input::decode(&bytes));
+        let file_text = text_input::decode(&bytes);
+        let (entries, is_intact) = parse(&file_text);
         let is_changed = !is_intact && !bytes.is_empty();
         if is_changed {
             file.set_damaged();
         }
-        let mut known = KnownNames { file, is_changed, ..KnownNames::default() };
+        let is_restored = path.is_some_and(|path| store::exists(&restore_mark(&path)));
+        KnownNames { file, is_changed, file_text, is_restored, ..Self::of(entries) }
+    }
+
+    /// Returns a list without a file.
+    fn of(entries: Vec<(Room, NameKind)>) -> Self {
+        let mut known = KnownNames::default();
         for (name, kind) in entries {
             match kind {
                 NameKind::Deleted => known.deleted.push(name),
@@ -93,6 +105,11 @@ impl KnownNames {
         self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)
     }
 
+    /// Whether the names come from a backup, so that a private room may be missing.
+    pub(super) fn is_restored(&self) -> bool {
+        self.is_restored
+    }
+
     /// Returns each name with whether it is private.
     pub(super) fn all(&self) -> &[(Room, bool)] {
         &self.names
@@ -110,7 +127,7 @@ impl KnownNames {
             return;
         }
         self.forget(room);
-        self.is_changed |= self.deleted.extract_if(.., |name| name == room).count() > 0;
+        self.deleted.retain(|name| name != room);
         // The limit counts only public names. It is twice the number of rooms that a node can be in.
         if self.names.len() - self.private().count() >= 2 * ROOMS
             && let Some(at) = self.names.iter().position(|(_, is_private)| !is_private)
@@ -118,18 +135,20 @@ impl KnownNames {
             self.names.remove(at);
         }
         self.names.push((room.clone(), is_private));
-        // Public names alone are no reason to write the file.
-        if self.names.iter().any(|(_, is_private)| *is_private) {
-            self.is_changed = true;
-        }
+        self.is_changed = true;
     }
 
     /// Removes a name, and returns whether it was known.
     pub(super) fn forget(&mut self, room: &Room) -> bool {
         let Some(at) = self.names.iter().position(|(name, _)| name == room) else { return false };
-        let (_, was_private) = self.names.remove(at);
-        self.is_changed |= was_private || self.private().next().is_some();
+        self.names.remove(at);
+        self.is_changed = true;
         true
+    }
+
+    /// Drops names that an earlier start has recorded, without causing a write.
+    pub(super) fn disregard(&mut self, is_dropped: fn(&Room) -> bool) {
+        self.names.retain(|(name, _)| !is_dropped(name));
     }
 
     /// Turns a private name into a deleted one, and returns whether it was known. The latest [`ROOMS`] are kept.
@@ -147,24 +166,62 @@ impl KnownNames {
         self.deleted.contains(room)
     }
 
-    /// Makes the next [`Self::save`] write the file, even if no name is private.
-    pub(super) fn set_changed(&mut self) {
-        self.is_changed = true;
-    }
-
     /// Starts writing the file, if the names have changed.
     pub(super) fn save(&mut self) {
         if std::mem::take(&mut self.is_changed) {
-            let mut text = String::from(HEADER);
-            for (name, is_private) in &self.names {
-                text += &format!("{} {name}\n", if *is_private { "private" } else { "public" });
+            let text = self.text();
+            if text != self.file_text {
+                self.file.write(text.clone().into_bytes());
+                self.file_text = text;
             }
-            for name in &self.deleted {
-                text += &format!("deleted {name}\n");
-            }
-            self.file.write(text.into_bytes());
         }
     }
+
+    fn text(&self) -> String {
+        let mut text = String::from(HEADER);
+        for (name, is_private) in &self.names {
+            text += &line(name.as_str(), *is_private);
+        }
+        for name in &self.deleted {
+            text += &format!("deleted {name}\n");
+        }
+        text
+    }
+}
+
+/// Returns the path of the file whose existence says that the list of names at `names` comes from a backup.
+/// It has no contents that a power cut could damage.
+pub(crate) fn restore_mark(names: &Path) -> PathBuf {
+    store::with_suffix(names, ".restored")
+}
+
+/// Returns the list of names for a restored node, or `None` if the backup's own list, `stored`, will do.
+///
+/// `public` has the public rooms that other files of the backup name. `replaced` is the list that the restore
+/// moves aside: a name that has become private there since the backup stays private.
+pub(crate) fn after_restore(stored: &str, public: &[Room], replaced: &str) -> Option<String> {
+    let mut names = KnownNames::of(parse(stored).0);
+    for room in public {
+        if names.is_private(room).is_none() && !names.is_deleted(room) {
+            names.note(room, false);
+        }
+    }
+    for room in KnownNames::of(parse(replaced).0).private() {
+        if names.is_private(room) == Some(false) {
+            names.note(room, true);
+        }
+    }
+    names.is_changed.then(|| names.text())
+}
+
+/// Whether a text is a whole list of names.
+pub(crate) fn is_intact(text: &str) -> bool {
+    parse(text).1
+}
+
+/// Formats the line of a private or a public name.
+pub(super) fn line(name: &str, is_private: bool) -> String {
+    format!("{} {name}\n", if is_private { "private" } else { "public" })
 }
 
 /// Fails if `room` is a new public room of a user who has private rooms: a name that is not among `names`,
@@ -212,13 +269,11 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_file_from_the_first_private_name_on() {
+    fn the_file_has_the_names_that_are_not_forgotten() {
         let dir = TestDir::new();
         let keys = dir.0.join("private-rooms");
         let mut names = KnownNames::open(Some(&keys), true, &FaultList::default());
         names.note(&room("den"), false);
-        saved(&mut names);
-        assert_eq!(std::fs::read_dir(&dir.0).expect("there").count(), 0);
         names.note(&room("family"), true);
         saved(&mut names);
         let again = KnownNames::open(Some(&keys), false, &FaultList::default());
@@ -251,6 +306,17 @@ mod tests {
         }
         assert_eq!(refuse_new_public(&room("square"), &names), Ok(()));
         assert_eq!(refuse_new_public(&room("zoo"), &names[2..]), Ok(()));
+    }
+
+    #[test]
+    fn a_restore_adds_public_names_but_takes_no_private_one_back() {
+        let stored = format!("{HEADER}public den\nprivate attic\ndeleted cellar\n");
+        assert_eq!(after_restore(&stored, &["den", "attic", "cellar"].map(room), ""), None);
+        let replaced = format!("{HEADER}private den\nprivate hall\npublic attic\n");
+        assert_eq!(
+            after_restore(&stored, &[room("square")], &replaced),
+            Some(format!("{HEADER}private attic\npublic square\nprivate den\ndeleted cellar\n"))
+        );
     }
 
     #[test]

@@ -2,8 +2,9 @@
 //! names. The commands `warren pub` and `warren sub` read these notes when they cannot ask the node, so that
 //! they do not mistake a private room for a public one. The node reads its own note when its state is lost.
 //!
-//! A note has the format of [`known_names`](super::known_names), with private names only. Every user can read
-//! the note beside a control socket, so that note has the SHA-256 of each name instead.
+//! A note has the format of [`known_names`](super::known_names), with private names only. The note of a restored
+//! node has its public names too, and a [`restore_mark`]. Every user can read the note beside a control socket, so
+//! that note has the SHA-256 of each name instead.
 
 use std::{
     fs, io,
@@ -13,7 +14,7 @@ use std::{
 };
 
 use super::{
-    known_names::{HEADER, NameKind, parse},
+    known_names::{HEADER, NameKind, line, parse, restore_mark},
     limits,
 };
 use crate::{
@@ -32,7 +33,7 @@ pub(super) struct NotedNames {
     /// not mounted, or an old backup.
     pub(super) lost: Vec<Room>,
     /// The names of the latest write. `None` if there was no write since the start.
-    last_written: Option<Vec<Room>>,
+    last_written: Option<Vec<(Room, bool)>>,
     /// Runs the writes, so that a hanging disk does not block the node for long.
     errands: Arc<Errands>,
 }
@@ -65,42 +66,46 @@ impl NotedNames {
         true
     }
 
-    /// Writes the notes if the private names have changed. It waits for the write, since changes are rare and
-    /// a command may rely on the notes at once. `is_complete` says that no other name can be private.
-    pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
-        // The notes list the lost names, followed by the private ones.
-        let is_written = |last_written: &Vec<Room>| {
-            last_written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
-        };
-        if self.last_written.as_ref().is_some_and(is_written) {
+    /// Writes the notes if their names have changed. It waits for the write, since changes are rare and a
+    /// command may rely on the notes at once. `known` has each name with whether it is private, and
+    /// `is_complete` says that no damage hides a private name.
+    pub(super) fn save(&mut self, known: &[(Room, bool)], is_complete: bool, is_restored: bool) {
+        let lost = self.lost.iter().map(|name| (name, true));
+        let known = known.iter().map(|(name, is_private)| (name, *is_private));
+        let listed = lost.chain(known.filter(|(_, is_private)| *is_private || is_restored));
+        if let Some(last_written) = &self.last_written
+            && last_written.iter().map(|(name, is_private)| (name, *is_private)).eq(listed.clone())
+        {
             return;
         }
-        let names = self.last_written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
+        let names =
+            self.last_written.insert(listed.map(|(name, is_private)| (name.clone(), is_private)).collect());
         if self.notes.in_home.is_some() || self.notes.beside_socket.is_some() {
             let notes = self.notes.clone();
             let names = names.clone();
-            self.errands.run(Box::new(move || write_all(&notes, &names, is_complete)));
+            self.errands.run(Box::new(move || write_all(&notes, &names, is_complete, is_restored)));
         }
     }
 }
 
 /// Writes the note in the home directory and the note beside the control socket. Failures are logged.
-fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
+fn write_all(notes: &NameNotes, names: &[(Room, bool)], is_complete: bool, is_restored: bool) {
     let warn = |path: &PathBuf, e: io::Error| {
         let path = path.display();
         logs::warn!(
             "'{path}' cannot be written: {e}; give --control to pub and sub, so that they use no public room in place of this node's"
         );
     };
-    if let Some(path) = notes.in_home.as_ref().filter(|path| !names.is_empty() || store::exists(path)) {
+    let is_needed = !names.is_empty() || is_restored;
+    if let Some(path) = notes.in_home.as_ref().filter(|path| is_needed || store::exists(path)) {
         // `link_target` is set if the state is in the temporary directory. The note is then a link to the
         // node's own file of names, so that it expires with the state.
         let result = match &notes.link_target {
-            _ if names.is_empty() => fs::remove_file(path),
+            _ if !is_needed => fs::remove_file(path),
             Some(target) => link(target, path),
-            None => write(path, &format_note(names.iter().map(Room::to_string))),
+            None => write(path, &format_note(names, Room::to_string)),
         };
-        if let Err(e) = result {
+        if let Err(e) = result.and_then(|()| set_restore_mark(path, is_restored)) {
             warn(path, e);
         }
     }
@@ -109,12 +114,22 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
     {
         // `incomplete` is deliberately no valid message: a reader treats a note with such a message as
         // damaged, and so does not conclude that an unlisted room is public.
-        let text = format_note(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
+        let text = format_note(names, digest) + if is_complete { "" } else { "incomplete\n" };
         let result =
             write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
-        if let Err(e) = result {
+        if let Err(e) = result.and_then(|()| set_restore_mark(path, is_restored)) {
             warn(path, e);
         }
+    }
+}
+
+/// Creates or removes the mark beside a note.
+fn set_restore_mark(note: &Path, is_restored: bool) -> io::Result<()> {
+    let mark = restore_mark(note);
+    match (is_restored, store::exists(&mark)) {
+        (true, false) => write(&mark, ""),
+        (false, true) => fs::remove_file(mark),
+        _ => Ok(()),
     }
 }
 
@@ -139,9 +154,9 @@ pub(crate) fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
     Ok((names.into_iter().map(|(name, kind)| (name, kind != NameKind::Public)).collect(), is_intact))
 }
 
-/// Formats a note that lists `names` as private.
-fn format_note(names: impl Iterator<Item = String>) -> String {
-    names.fold(HEADER.into(), |text, name| text + "private " + &name + "\n")
+/// Formats a note. `shown` returns the word that stands for a name.
+fn format_note(names: &[(Room, bool)], shown: fn(&Room) -> String) -> String {
+    names.iter().fold(HEADER.into(), |text, (name, is_private)| text + &line(&shown(name), *is_private))
 }
 
 /// Returns the hash that stands for a room's name in the note beside the control socket.
@@ -187,7 +202,7 @@ mod tests {
         let path = dir.0.join("control.names");
         let notes = NameNotes { beside_socket: Some(path.clone()), ..NameNotes::default() };
         for is_complete in [true, false] {
-            NotedNames::open(&notes, true, |_| false).save([&family].into_iter(), is_complete);
+            NotedNames::open(&notes, true, |_| false).save(&[(family.clone(), true)], is_complete, false);
             assert_eq!(is_private(&path, &family).ok(), Some(Some(true)));
             assert_eq!(is_private(&path, &square).ok(), is_complete.then_some(None));
             assert!(!fs::read_to_string(&path).expect("a note").contains("family"));
@@ -200,10 +215,10 @@ mod tests {
         for name in ["first", "second"] {
             let (state, path) = (TestDir::new(), home.0.join(name));
             let target = state.0.join("names");
-            fs::write(&target, format_note([family.to_string()].into_iter())).expect("written");
+            fs::write(&target, format_note(&[(family.clone(), true)], Room::to_string)).expect("written");
             let notes =
                 NameNotes { in_home: Some(path.clone()), link_target: Some(target), ..NameNotes::default() };
-            NotedNames::open(&notes, true, |_| true).save([&family].into_iter(), true);
+            NotedNames::open(&notes, true, |_| true).save(&[(family.clone(), true)], true, false);
             assert_eq!(is_private(&path, &family).ok(), Some(Some(true)));
             assert_eq!(fs::read_dir(&home.0).expect("there").count(), 1);
         }

@@ -49,6 +49,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
+pub(crate) use self::privacy::entry::Intent;
 pub(crate) use self::sending::{Arrival, Outcome, Progress};
 use self::{
     bridge::Outbound,

@@ -55,6 +55,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) logs_problems: bool,
     /// Whether the node refuses to join any public room.
     pub(crate) forbids_public: bool,
+    /// The file of options that is blank, if there is one.
+    pub(crate) blank_file: Option<&'a str>,
     /// The room of the MQTT server, unless `--mqtt-public` is given. It is never joined as a public room.
     pub(crate) never_public: Option<&'a Room>,
     /// The room for which this node is an MQTT broker.
@@ -92,6 +94,7 @@ impl Settings<'_> {
             has_typing: true,
             logs_problems: false,
             forbids_public: false,
+            blank_file: None,
             never_public: None,
             mqtt_room: None,
             publish: &[],

@@ -33,9 +33,9 @@ pub(crate) struct NameNotes {
     pub(crate) link_target: Option<PathBuf>,
     /// The note beside the control socket, for users who may not open that socket.
     pub(crate) beside_socket: Option<PathBuf>,
-    /// The file of names in the default state directory, if the user's configuration file has moved the state
-    /// elsewhere.
-    pub(crate) inherited: Option<PathBuf>,
+    /// The lists of names of the states that the node may have had before: the default one if the user's
+    /// configuration file has moved the state, and all of this machine if a blank file may have lost that option.
+    pub(crate) inherited: Vec<PathBuf>,
     /// See [`Self::replaced_by_restores`].
     pub(crate) replaced: Vec<PathBuf>,
 }
@@ -68,11 +68,20 @@ impl NameNotes {
         };
         let former_state_dir =
             usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !has_keys_in(dir));
+        let mut former_state_dirs = Vec::from_iter(former_state_dir);
+        let mut inherited = Vec::new();
+        if features::PRIVATE.is_built && config.source.blank_file.is_some() {
+            former_state_dirs.extend(SERVICE_STATE_DIRS.map(PathBuf::from));
+            inherited.extend(
+                Self::dir().into_iter().flat_map(fs::read_dir).flatten().flatten().map(|note| note.path()),
+            );
+        }
+        inherited.extend(former_state_dirs.iter().map(|dir| Self::beside(&dir.join("private-rooms"))));
         NameNotes {
             in_home,
             link_target: would_outlast_state.then(|| Self::beside(&keys_file)),
             beside_socket,
-            inherited: former_state_dir.map(|dir| Self::beside(&dir.join("private-rooms"))),
+            inherited,
             replaced: Self::replaced_by_restores(&keys_file),
         }
     }

@@ -29,6 +29,8 @@ pub(crate) struct ConfigSource {
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
     pub(crate) empty_file: Option<String>,
+    /// A file of options that has not even a comment, as after a power cut. Its options may have kept the node private.
+    pub(crate) blank_file: Option<String>,
     /// A sentence about each setting that the script of a system service has left out of the configuration
     /// file.
     pub(crate) skipped: Vec<String>,

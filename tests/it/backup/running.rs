@@ -67,7 +67,9 @@ fn a_node_from_an_old_backup_is_heard_and_catches_up() {
 fn members_are_told_that_a_restore_may_have_lost_lines() {
     let dir = Arc::new(Dir::new());
     let mut bob = Node::start("bob", &[]);
-    done(&dir, "id --state-dir ada");
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    ada.done("join", &[("room", "attic")]);
+    stop(ada);
     done(&dir, "backup --state-dir ada old");
     done(&dir, "restore --replace --state-dir ada old");
     // The news outlasts a start in another room, and one without a neighbour.

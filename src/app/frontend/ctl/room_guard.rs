@@ -5,7 +5,8 @@
 //! [`NameNotes`] (lists of room names), its state directory, and the invitations in its configuration.
 //!
 //! If such a node has private rooms, a name that it does not know may be one of theirs with a typing error.
-//! The commands then refuse the name, as that node would. With `--no-public-rooms`, the commands stay out of
+//! The commands then refuse the name, as that node would. So they do if that node was restored, or a file of its
+//! options is blank, and no node has the name on record as public. With `--no-public-rooms`, the commands stay out of
 //! all public rooms.
 
 use std::{
@@ -26,7 +27,7 @@ use super::{
 use crate::{
     app::{
         cli::Line,
-        config::file::forbids_public_rooms,
+        config::file::{forbids_public_rooms, is_blank},
         frontend::json::{Object, Reading},
         limits,
     },
@@ -80,6 +81,10 @@ struct Findings<'a> {
     names: Vec<(Room, bool)>,
     /// Why a file that might list the room as private cannot be read.
     read_failure: Option<String>,
+    /// The refusal of a node that was restored, or whose options are lost.
+    doubt: Option<Refusal>,
+    /// Whether a node has the room on record as a public one. That an option names the room does not count.
+    is_recorded: bool,
 }
 
 /// Like [`open`](crate::app::frontend::ctl::own_node::open), but fails if the client would end up in a public
@@ -182,7 +187,14 @@ fn open_by_name(
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    let mut findings = Findings { room, listed_as_private_in: None, names: Vec::new(), read_failure: None };
+    let mut findings = Findings {
+        room,
+        listed_as_private_in: None,
+        names: Vec::new(),
+        read_failure: None,
+        doubt: None,
+        is_recorded: false,
+    };
     // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::socket_from_environment);
     // An identity named `identity.key` is taken for the key of a state directory, whose private rooms are
@@ -198,7 +210,7 @@ fn open_by_name(
         _ => {}
     }
     let Some(refusal) = findings.refusal() else {
-        return match known_names::refuse_new_public(room, &findings.names) {
+        return match findings.check_public() {
             Err(refusal) if room_kind == RoomKind::Either => open_for_new_name(room, &refusal, control, own),
             _ => own_node::open(control, own, start),
         };
@@ -274,8 +286,8 @@ impl Findings<'_> {
         // Ignore errors so far: a temporary node reads the user's keys itself, and can judge damage better.
         self.read_failure = None;
         for note in NameNotes::dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
-            // A file with an extension is an unfinished write.
-            if note.path().extension().is_none() {
+            // A file with an extension is a mark or an unfinished write, and a broken link has expired.
+            if note.path().extension().is_none() && note.path().exists() {
                 self.read_names(&note.path());
             }
         }
@@ -308,12 +320,17 @@ impl Findings<'_> {
 
     /// Searches a list of room names, and returns whether it has the room, be it as private or as public.
     fn read_names(&mut self, path: &Path) -> bool {
+        if store::exists(&known_names::restore_mark(path)) {
+            self.doubt = Some(Refusal::Withheld { room: self.room.clone(), blank_file: None });
+        }
         let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
         if let Ok((names, _)) = noted_names::read(path) {
             self.names.extend(names);
         }
-        if let Ok(Some(true)) = found {
-            self.listed_as_private_in = Some(path.into());
+        match found {
+            Ok(Some(true)) => self.listed_as_private_in = Some(path.into()),
+            Ok(Some(false)) => self.is_recorded = true,
+            _ => {}
         }
         matches!(found, Ok(Some(_)))
     }
@@ -329,10 +346,12 @@ impl Findings<'_> {
         }
         // A replaced file may be damaged, as the reason for its restore, so its errors are ignored.
         let read_failure = self.read_failure.take();
+        let is_recorded = self.is_recorded;
         for replaced in NameNotes::replaced_by_restores(keys) {
             self.read_names(&replaced);
         }
         self.read_failure = read_failure;
+        self.is_recorded = is_recorded;
         if may_be_incomplete {
             self.on_error(keys, &io::Error::other("not all of its rooms are listed"));
         }
@@ -362,6 +381,10 @@ impl Findings<'_> {
     /// Searches a file for an invitation to the room, and returns its text. Errors are ignored: if this user
     /// cannot read the file, the state of its node is unreadable too, and that sets `read_failure`.
     fn read_invitations(&mut self, path: &Path) -> String {
+        if is_blank(path) {
+            let blank_file = Some(path.display().to_string());
+            self.doubt = Some(Refusal::Withheld { room: self.room.clone(), blank_file });
+        }
         let text = read(path);
         for room in text_input::entries(&text).filter_map(|(_, line)| Invitation::private_room(line)) {
             if room == *self.room {
@@ -376,6 +399,14 @@ impl Findings<'_> {
     fn on_error(&mut self, path: &Path, error: &io::Error) {
         if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
             self.read_failure = Some(format!("'{}': {error}", path.display()));
+        }
+    }
+
+    /// Fails if a node of this machine would not take the name for that of a public room without being asked.
+    fn check_public(&self) -> Result<(), Refusal> {
+        match &self.doubt {
+            Some(refusal) if !self.is_recorded => Err(refusal.clone()),
+            _ => known_names::refuse_new_public(self.room, &self.names),
         }
     }
 

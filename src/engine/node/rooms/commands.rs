@@ -20,7 +20,7 @@ use crate::{
             client::{Client, require},
             parts::Parts,
         },
-        rooms::limits,
+        rooms::{Intent, limits},
     },
 };
 
@@ -141,9 +141,8 @@ impl RoomServices {
         if visit.is_private_only && !self.rooms.membership().is_private(&room) {
             return Err(Refusal::NoPublicRooms(room));
         }
-        if !visit.is_public {
-            self.rooms.membership().check_unchosen(&room)?;
-        }
+        let intent = if visit.is_public { Intent::Chosen } else { Intent::Implied };
+        self.rooms.membership().check_entry(&room, intent)?;
         if let Some(inviter) = visit.inviter {
             self.on_mainline_inviter(&room, inviter, node);
         }
@@ -151,7 +150,9 @@ impl RoomServices {
         if visit.mutes_messages {
             node.api.event_bus.mute_unfollowed_rooms(client.number);
         }
-        self.in_rooms(node, |rooms, cx| rooms.visit_room(room.clone(), client.number, visit.sends_only, cx))?;
+        self.in_rooms(node, |rooms, cx| {
+            rooms.visit_room(room.clone(), client.number, visit.sends_only, intent, cx)
+        })?;
         Ok(Answer::Visiting {
             queue: self.rooms.check_queue(&room).map(|()| self.large_values.storage()),
             no_leaf: visit.subject.and_then(|subject| self.devices(node).why_no_leaf(&room, &subject)),
@@ -214,6 +215,9 @@ impl RoomServices {
                 self.rooms.scan(search, answer)
             }
             InternalRequest::CreatePrivate(room, answer) => self.join_or_create_private(room, answer, node),
+            InternalRequest::CheckNamedRoom(room, responder) => {
+                responder.send(self.rooms.membership().check_entry(&room, Intent::Named))
+            }
             InternalRequest::HasPrivateRoom(room, responder) => {
                 responder.send(Ok(self.rooms.membership().knows_private_room(&room)))
             }

@@ -3,10 +3,13 @@
 //! The node does the joining and leaving itself, in `membership.rs` and `reload.rs`.
 
 use crate::{
-    base::model::{Room, limits},
+    base::{
+        faults::{FaultList, Kind, faults},
+        model::{Room, limits},
+    },
     engine::{
         api::Refusal,
-        rooms::Rooms,
+        rooms::{Intent, Rooms},
         settings::{Config, is_lobby},
     },
 };
@@ -55,12 +58,28 @@ impl RoomChanges {
     }
 }
 
-/// Returns a complaint if the file that should name the rooms is empty, although the user has set rooms
-/// explicitly or the node has private ones. The public lobby would then take the place of the user's rooms.
-pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<String> {
-    let file = config.source.empty_file.as_ref()?;
-    (config.source.has_explicit_rooms || rooms.membership().privacy().has_any())
-        .then(|| format!("'{file}' names no room"))
+/// Returns a complaint if the file that should name the rooms names none.
+pub(super) fn empty_file_complaint(config: &Config) -> Option<String> {
+    config.source.empty_file.as_ref().map(|file| format!("'{file}' names no room"))
+}
+
+/// Reports the fault of a node that has lost its options, or that a restore keeps out of its only room.
+pub(super) fn report_doubt(config: &Config, rooms: &Rooms, faults: &FaultList) {
+    let membership = rooms.membership();
+    let is_adrift = membership.room_names().is_empty()
+        && !membership.privacy().has_any()
+        && !config.source.forbids_public_rooms;
+    let message = match (&config.source.blank_file, config.rooms.first()) {
+        (Some(file), _) => Some(format!(
+            "'{file}' is empty, so this node lacks its options and stays out of public rooms; put the options back, \
+             or a comment if there are none, and restart the node"
+        )),
+        (None, Some(room)) if is_adrift => {
+            membership.privacy().check_recorded(room, Intent::Named).err().map(|why| why.to_string())
+        }
+        (None, _) => None,
+    };
+    faults!(faults, Kind::Configuration).set(&"public rooms", message);
 }
 
 /// Returns the `wanted` rooms without those that `--no-public-rooms` forbids: the lobby and remembered public

@@ -12,7 +12,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{
     RoomServices,
-    configured_rooms::{RoomChanges, empty_file_complaint, without_forbidden},
+    configured_rooms::{RoomChanges, empty_file_complaint, report_doubt, without_forbidden},
 };
 use crate::{
     base::{
@@ -35,7 +35,7 @@ use crate::{
             paired_rooms::Reply,
             parts::Parts,
         },
-        rooms::{Context, Rooms, private::invitation_id},
+        rooms::{Context, Intent, Rooms, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -65,19 +65,31 @@ impl RoomServices {
             && self.rooms.membership().privacy().has_any();
         let is_lobby_new =
             has_default_rooms && config.rooms.iter().all(|room| self.rooms.membership().is_new_public(room));
-        let why_no_rooms = empty_file_complaint(config, &self.rooms)
-            .or((must_avoid_lobby || is_lobby_new).then(|| "no room is remembered".into()));
-        let uses_configured_rooms = remembered.is_empty() && why_no_rooms.is_none();
+        let lacks_default = must_avoid_lobby || is_lobby_new;
+        let uses_configured_rooms = remembered.is_empty() && !lacks_default;
         let rooms = if uses_configured_rooms { &config.rooms } else { &remembered };
         let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
             self.join_configured(room, config, node)
                 .map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
-        if config.source.is_service {
-            self.return_to_paired_rooms(node);
+        // The node of a command, or of another program, does not use the rooms of the user's options.
+        let follows_options = config.source.opens_forwards;
+        let has_lost_options = follows_options && config.source.blank_file.is_some();
+        if has_lost_options {
+            self.return_to(node.choices.configured_rooms().to_vec(), node);
+        } else if follows_options {
+            let private_rooms = rooms.iter().filter(|room| self.rooms.membership().is_private(room));
+            node.choices.set_configured_rooms(private_rooms.cloned().collect());
         }
+        if config.source.is_service || has_lost_options {
+            self.return_to(node.choices.paired_rooms().to_vec(), node);
+        }
+        let why_no_rooms =
+            empty_file_complaint(config).or(lacks_default.then(|| "no room is remembered".into()));
+        report_doubt(config, &self.rooms, &config.faults);
         if let Some(why_no_rooms) = why_no_rooms
+            && config.source.blank_file.is_none()
             && self.rooms.membership().room_names().is_empty()
         {
             self.rooms
@@ -105,11 +117,10 @@ impl RoomServices {
 
     /// Takes the rooms out of a new configuration that the node must not join.
     pub(crate) fn restrict_rooms(&mut self, new: &mut Config) {
-        if let Some(why_no_rooms) = empty_file_complaint(new, &self.rooms) {
+        if let Some(why_no_rooms) = empty_file_complaint(new) {
             self.rooms
                 .membership_mut()
                 .report(format!("{why_no_rooms}; put a room or an invitation into it, and reload"));
-            new.rooms.clear();
         }
         new.rooms = without_forbidden(&new.rooms, new, &mut self.rooms);
     }
@@ -120,6 +131,10 @@ impl RoomServices {
         let changes = RoomChanges::between(node.config, new, &self.rooms)?;
         if node.config.nick != new.nick {
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(node.swarm.local_peer_id())));
+        }
+        self.rooms.membership_mut().privacy_mut().set_blank_file(new.source.blank_file.clone());
+        if node.config.source.blank_file.is_some() && new.source.blank_file.is_none() {
+            self.on_options_back(new, node);
         }
         for room in changes.to_leave() {
             // The user may have left the room already. A private room keeps its keys, since the file may name
@@ -142,10 +157,28 @@ impl RoomServices {
             self.set_lobby_named(new.has_explicit_lobby(), node);
         }
         self.rooms.membership_mut().move_to_front(&new.rooms);
+        report_doubt(new, &self.rooms, &node.api.faults);
         self.boards.with(|boards| boards.configure(&new.board.tags, new.board.limits));
         // The user may have set the clock or changed the network.
         self.announce_soon(Instant::now());
         Ok(())
+    }
+
+    /// Leaves the rooms to which the node has returned for lack of its options, unless the new options name them.
+    fn on_options_back(&mut self, new: &Config, node: &mut Parts<'_>) {
+        // Options without a room leave the choice to the remembered rooms.
+        let remembered =
+            if new.source.has_explicit_rooms { Vec::new() } else { node.choices.remembered().rooms() };
+        for room in node.choices.configured_rooms().to_vec() {
+            if ![&new.rooms[..], &remembered, node.choices.paired_rooms()]
+                .iter()
+                .any(|rooms| rooms.contains(&room))
+            {
+                // The user may have left the room already.
+                let _ = self.in_rooms(node, |rooms, cx| rooms.leave_keeping_keys(&room, cx));
+                node.choices.forget_room(&room);
+            }
+        }
     }
 
     /// Joins the rooms that were closed or unknown while a state file could not be read.
@@ -160,7 +193,7 @@ impl RoomServices {
         let config = &node.config.clone();
         if has_recovered_remembered {
             self.rooms.set_nick(node.choices.nick().clone());
-            if !config.source.has_explicit_rooms {
+            if !config.source.has_explicit_rooms && config.source.blank_file.is_none() {
                 rooms.extend(without_forbidden(&node.choices.remembered().rooms(), config, &mut self.rooms));
             }
             node.choices.restore_mainline(node.meeting, node.config);
@@ -170,13 +203,18 @@ impl RoomServices {
         }
         self.rooms.membership_mut().move_to_front(&former_order);
         if config.source.is_service {
-            self.return_to_paired_rooms(node);
+            self.return_to(node.choices.paired_rooms().to_vec(), node);
         }
     }
 
     /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config, node: &mut Parts<'_>) {
-        match self.join_configured(room, config, node) {
+        let result = self.join_configured(room, config, node);
+        let membership = self.rooms.membership();
+        if membership.is_private(room) {
+            node.choices.add_configured_room(room, membership.room_names());
+        }
+        match result {
             Ok(()) if self.rooms.membership().privacy().is_keyless(room) => {}
             Ok(()) => node.choices.remember_room(room, self.rooms.membership().room_names()),
             Err(why) => {
@@ -210,10 +248,15 @@ impl RoomServices {
                 Ok(())
             }),
             None if config.source.bare_invitations.contains(room) => self.join_by_bare_invitation(room, node),
-            None => self.join(room.clone(), node),
+            None => self.join(room.clone(), Intent::Named, node),
         };
         match result {
-            Err(why @ (Refusal::Expired(_) | Refusal::NameTaken(_) | Refusal::NotAdmitted(_))) => {
+            Err(
+                why @ (Refusal::Expired(_)
+                | Refusal::NameTaken(_)
+                | Refusal::NotAdmitted(_)
+                | Refusal::Withheld { .. }),
+            ) => {
                 // The room stays in the list, so that lines typed for it go to no other room.
                 self.in_rooms(node, |rooms, cx| rooms.list_as_closed(room, why, cx))
             }
@@ -222,8 +265,8 @@ impl RoomServices {
     }
 
     /// Joins a room by its name, without remembering it for the next start.
-    pub(super) fn join(&mut self, room: Room, node: &mut Parts<'_>) -> Result<(), Refusal> {
-        self.in_rooms(node, |rooms, cx| rooms.join_room(room.clone(), cx))?;
+    pub(super) fn join(&mut self, room: Room, intent: Intent, node: &mut Parts<'_>) -> Result<(), Refusal> {
+        self.in_rooms(node, |rooms, cx| rooms.join_room(room.clone(), intent, cx))?;
         self.rooms.membership_mut().privacy_mut().note_public(&room);
         Ok(())
     }
@@ -231,13 +274,13 @@ impl RoomServices {
     /// Joins the room of an invitation that has only a name. That may be what is left of a private room's
     /// invitation, so it does not count as the choice of a public room.
     fn join_by_bare_invitation(&mut self, room: &Room, node: &mut Parts<'_>) -> Result<(), Refusal> {
-        if self.rooms.membership().is_new_public(room) {
-            return Err(Refusal::NotAdmitted(format!(
+        self.join(room.clone(), Intent::Implied, node).map_err(|refusal| match refusal {
+            Refusal::NewPublicRoom { .. } => Refusal::NotAdmitted(format!(
                 "the invitation to '{room}' ends with the room's name, and would lead to a public room; copy the \
                  whole line again, or give only the name for the public room"
-            )));
-        }
-        self.join(room.clone(), node)
+            )),
+            refusal => refusal,
+        })
     }
 
     /// Joins a private room, and first creates it if there is none of that name. Answers when its key is
@@ -259,7 +302,7 @@ impl RoomServices {
         client: &Client,
         node: &mut Parts<'_>,
     ) -> Result<(), Refusal> {
-        self.join(room.clone(), node)?;
+        self.join(room.clone(), Intent::Chosen, node)?;
         self.on_chosen(&room, node);
         let mut channel = client.channel();
         // The answer for a private room waits until a restart would join the room again.
@@ -402,7 +445,7 @@ impl RoomServices {
             Some(secret) => self.in_rooms(node, |rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None if addrs.is_empty() => self.join_by_bare_invitation(&room, node).map(|()| room)?,
             None => {
-                self.join(room.clone(), node)?;
+                self.join(room.clone(), Intent::Chosen, node)?;
                 room
             }
         };
@@ -518,8 +561,10 @@ impl RoomServices {
         let membership = self.rooms.membership();
         // A room that the configuration lists is not stored as paired, so that deleting its line there still
         // takes the node out of the room.
-        if membership.is_private(room) && !node.config.rooms.contains(room) {
-            node.choices.add_paired_room(room, membership.room_names());
+        match (membership.is_private(room), node.config.rooms.contains(room)) {
+            (true, true) => node.choices.add_configured_room(room, membership.room_names()),
+            (true, false) => node.choices.add_paired_room(room, membership.room_names()),
+            (false, _) => {}
         }
         node.choices.remember_room(room, membership.room_names());
         if is_lobby(room) {
@@ -589,13 +634,13 @@ impl RoomServices {
         }
     }
 
-    /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
-    fn return_to_paired_rooms(&mut self, node: &mut Parts<'_>) {
-        for room in node.choices.paired_rooms().to_vec() {
+    /// Joins private rooms that the node was in before. A failure only causes a warning.
+    fn return_to(&mut self, private_rooms: Vec<Room>, node: &mut Parts<'_>) {
+        for room in &private_rooms {
             // If the keys were deleted, or the room was left without a record of that, the name would mean a
             // public room.
-            if self.rooms.membership().is_private(&room)
-                && let Err(why) = self.join(room.clone(), node)
+            if self.rooms.membership().is_private(room)
+                && let Err(why) = self.join(room.clone(), Intent::Named, node)
             {
                 self.rooms.membership_mut().report(format!("room '{room}' was not joined: {why}"));
             }

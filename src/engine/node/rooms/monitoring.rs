@@ -45,7 +45,7 @@ impl Readiness {
             return Err(Refusal::NotBuilt(METRICS.noun));
         }
         let membership = rooms.membership();
-        if let Some(why_no_rooms) = empty_file_complaint(config, rooms)
+        if let Some(why_no_rooms) = empty_file_complaint(config)
             && membership.room_names().is_empty()
         {
             return Err(Refusal::NotAdmitted(why_no_rooms));
@@ -109,7 +109,6 @@ mod tests {
     fn a_node_whose_file_of_rooms_is_empty_is_not_ready() {
         let mut config = config();
         config.source.empty_file = Some("rooms".into());
-        config.source.has_explicit_rooms = true;
         let now = Instant::now();
         let result = Readiness::new(now).check(&config, &rooms(), &BootstrapPeers::new([], now), now);
         assert_eq!(result.err(), Some(Refusal::NotAdmitted("'rooms' names no room".into())));

@@ -50,6 +50,7 @@ pub(super) fn rooms(config: &Config) -> rooms::Settings<'_> {
         has_typing: config.mail.has_typing,
         logs_problems: config.json || !config.stdin,
         forbids_public: config.source.forbids_public_rooms,
+        blank_file: config.source.blank_file.as_deref(),
         never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
         mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
         publish: &config.publish,

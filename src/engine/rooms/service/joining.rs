@@ -8,7 +8,7 @@
 //! A node knows a private room if it has a record of it, which holds the keys or an invitation. The names of
 //! private rooms are recorded separately, so that a room does not become public when its record is lost.
 
-use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
+use super::{Context, Intent, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
     base::{
         features, logs,
@@ -27,18 +27,37 @@ impl Rooms {
     }
 
     /// Joins a room in order to stay there. A visit to the room becomes a stay.
-    pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub(crate) fn join_room(
+        &mut self,
+        room: Room,
+        intent: Intent,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
         self.shared.membership.visits_mut().clear(&room);
-        if self.shared.membership.joined().contains_key(&room) {
+        if self.shared.membership.privacy().is_withheld(&room) {
+            self.open_withheld(&room, intent, cx)?;
+        } else if self.shared.membership.joined().contains_key(&room) {
             self.shared.want_history(&room);
         } else {
-            let is_closed = false;
-            self.enter(&room, is_closed, cx)?;
+            self.enter(&room, Some(intent), cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         // With a disk, messages that were written since this node first stayed in the room are fetched or
         // reported as lost, even if the node was off at that time.
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
+        Ok(())
+    }
+
+    /// Replaces a withheld room by the public room of its name, if `intent` allows that.
+    fn open_withheld(&mut self, room: &Room, intent: Intent, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.shared.membership.check_entry(room, intent)?;
+        let previous_order = self.shared.membership.room_names().to_vec();
+        // Leaving a room in which the node has not stayed would delete its history, which may be on a late disk.
+        let is_private = false;
+        self.shared.log.listen_since_first_stay(room, is_private, &self.shared.clocks);
+        self.leave_keeping_keys(room, cx)?;
+        self.enter(room, Some(intent), cx)?;
+        self.shared.membership.move_to_front(&previous_order);
         Ok(())
     }
 
@@ -49,12 +68,12 @@ impl Rooms {
         room: Room,
         client: u32,
         sends_only: bool,
+        intent: Intent,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         let is_joined = self.shared.membership.joined().contains_key(&room);
         if !is_joined {
-            let is_closed = false;
-            self.enter(&room, is_closed, cx)?;
+            self.enter(&room, Some(intent), cx)?;
             self.shared.log.forgo_history(&room);
         }
         if !is_joined || self.shared.membership.is_visited(&room) {
@@ -71,15 +90,19 @@ impl Rooms {
         why: Refusal,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        self.shared.membership.report_refusal(why);
-        if self.shared.membership.joined().contains_key(room)
-            || self.shared.membership.knows_private_room(room)
-        {
-            self.join_room(room.clone(), cx)
-        } else {
-            let is_closed = true;
-            self.enter(room, is_closed, cx)
+        let membership = &mut self.shared.membership;
+        let is_withheld = matches!(why, Refusal::Withheld { .. });
+        membership.report_refusal(why);
+        if membership.privacy().is_withheld(room) {
+            return Ok(());
         }
+        if membership.joined().contains_key(room) || membership.knows_private_room(room) {
+            return self.join_room(room.clone(), Intent::Named, cx);
+        }
+        if is_withheld && !membership.joined().is_full() {
+            membership.privacy_mut().withhold(room);
+        }
+        self.enter(room, None, cx)
     }
 
     /// Joins a private room for which this node has just got a key or an invitation. `was_keyless` is set if
@@ -91,18 +114,19 @@ impl Rooms {
             // The only error is that this node was not in the room.
             let _ = self.leave_keeping_keys(room, cx);
         }
-        self.join_room(room.clone(), cx)?;
+        self.join_room(room.clone(), Intent::Named, cx)?;
         // Joining again has put the room at the end of the list. Moving all previous rooms to the front
         // restores their order, and leaves a new room last.
         self.shared.membership.move_to_front(&previous_order);
         Ok(())
     }
 
-    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but
-    /// not subscribed to.
-    fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
+    /// Enters a room that this node is not in, if `intent` allows that. Without an intent, the room is
+    /// listed as closed, and not subscribed to.
+    fn enter(&mut self, room: &Room, intent: Option<Intent>, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
-        let is_private = membership.enter(room, is_closed, clocks, cx)?;
+        let is_private =
+            membership.enter(room, intent, clocks, cx)? && !membership.privacy().is_withheld(room);
         log.on_joined(room, is_private, membership.privacy(), clocks);
         rejoin_readers(room, &mut self.shared);
         self.shared.log.restore_from_memory(room, self.shared.membership.privacy(), &self.shared.clocks);

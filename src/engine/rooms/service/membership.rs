@@ -38,7 +38,7 @@ use super::{
     joined::{Codecs, JoinedRoom, JoinedRooms},
     moderation::Moderation,
     outlet::Outlet,
-    privacy::Privacy,
+    privacy::{Privacy, entry::Intent},
 };
 use crate::{
     base::{
@@ -123,16 +123,17 @@ impl Membership {
         }
     }
 
-    /// Joins a room if that is allowed, and subscribes to its topic unless the room `is_closed`. Returns
-    /// whether the room is private.
+    /// Joins a room if `intent` allows that, and subscribes to its topic. Without an intent, the room is only
+    /// listed, as a closed one. Returns whether the room is private.
     pub(super) fn enter(
         &mut self,
         room: &Room,
-        is_closed: bool,
+        intent: Option<Intent>,
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) -> Result<bool, Refusal> {
-        let is_private = is_closed || self.privacy.check_join(room)?;
+        let is_closed = intent.is_none();
+        let is_private = intent.map_or(Ok(true), |intent| self.privacy.check_entry(room, intent))?;
         let now = clocks.now();
         if self.joined.is_full() {
             return Err(Refusal::TooManyRooms);
@@ -171,15 +172,17 @@ impl Membership {
         Ok(is_private)
     }
 
-    /// Checks that this node is in a room, or may enter it although neither a `join` nor an option has chosen
-    /// it. That excludes a new public room if this node has a private one.
-    pub(crate) fn check_unchosen(&self, room: &Room) -> Result<(), Refusal> {
-        if self.joined.contains_key(room) { Ok(()) } else { self.privacy.check_unchosen(room) }
+    /// Checks that this node is in a room, or may enter it.
+    pub(crate) fn check_entry(&self, room: &Room, intent: Intent) -> Result<(), Refusal> {
+        if self.joined.contains_key(room) && !self.privacy.is_withheld(room) {
+            return Ok(());
+        }
+        self.privacy.check_entry(room, intent).map(drop)
     }
 
-    /// Whether `join` would enter a room, and [`Self::check_unchosen`] refuses it.
+    /// Whether a name leads into a public room that the node does not enter unasked.
     pub(crate) fn is_new_public(&self, room: &Room) -> bool {
-        self.privacy.check_join(room).is_ok() && self.check_unchosen(room).is_err()
+        self.check_entry(room, Intent::Chosen).is_ok() && self.check_entry(room, Intent::Implied).is_err()
     }
 
     /// Warns the user if a room that was just joined may not be the intended one.
@@ -228,7 +231,8 @@ impl Membership {
     /// Reports to the user why a room of the configuration cannot be joined.
     pub(super) fn report_refusal(&mut self, why: Refusal) {
         match why {
-            Refusal::NotAdmitted(why) => self.outlet.warn(why),
+            // The fault of the closed room puts these into the log.
+            Refusal::NotAdmitted(_) | Refusal::Withheld { .. } => self.outlet.warn(why.to_string()),
             why => self.outlet.warn_and_log(why.to_string()),
         }
     }

@@ -4,6 +4,7 @@
 //! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
 //! typing error.
 
+pub(super) mod entry;
 mod rosters;
 
 use std::time::Instant;
@@ -28,7 +29,7 @@ use crate::{
             Settings,
             envelope::{self, Envelope, OpenError, Unverified},
             history::Entry,
-            known_names::{self, KnownNames},
+            known_names::KnownNames,
             noted_names::NotedNames,
             private::{Access, Admission, FrameError, Opened, PrivateEvent, PrivateRooms, Source},
         },
@@ -59,6 +60,10 @@ pub(crate) struct Privacy {
     forbids_public: bool,
     /// Whether an option or a `join` has chosen the lobby explicitly, so that the user means to write there.
     is_lobby_named: bool,
+    /// The file of options that is blank, if there is one.
+    blank_file: Option<String>,
+    /// The rooms that are listed as closed until the user chooses them. See [`entry`].
+    withheld: Vec<Room>,
 }
 
 impl Privacy {
@@ -72,7 +77,7 @@ impl Privacy {
         let noted_names = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
             names.is_private(name).is_some()
         });
-        Privacy {
+        let mut privacy = Privacy {
             private_rooms,
             has_list_change: false,
             needs_fault_review: false,
@@ -82,33 +87,14 @@ impl Privacy {
             never_public,
             forbids_public: settings.forbids_public,
             is_lobby_named: false,
+            blank_file: settings.blank_file.map(Into::into),
+            withheld: Vec::new(),
+        };
+        // That a node was in the lobby by default must not lead it back there once it has a private room.
+        if !privacy.has_any() && !privacy.is_in_doubt() {
+            privacy.names.disregard(is_lobby);
         }
-    }
-
-    /// Checks that a room may be joined, and returns whether it is private.
-    pub(super) fn check_join(&self, room: &Room) -> Result<bool, Refusal> {
-        if self.is_private(room) {
-            return Ok(true);
-        }
-        if features::MQTT.is_built && self.never_public.as_ref() == Some(room) {
-            return Err(Refusal::NotPrivate(room.clone()));
-        }
-        self.check_public(room)?;
-        if self.forbids_public { Err(Refusal::NoPublicRooms(room.clone())) } else { Ok(false) }
-    }
-
-    /// Checks that a room may be entered although neither a `join` nor an option has chosen it.
-    pub(super) fn check_unchosen(&self, room: &Room) -> Result<(), Refusal> {
-        let is_private = self.check_join(room)?;
-        if is_private {
-            return Ok(());
-        }
-        if self.names.is_deleted(room) {
-            return Err(Refusal::NewPublicRoom { room: room.clone(), meant: None });
-        }
-        let mut names = self.names.all().to_vec();
-        names.extend(self.noted_names.lost.iter().map(|name| (name.clone(), true)));
-        known_names::refuse_new_public(room, &names)
+        privacy
     }
 
     /// Checks that a command which names no room may use the first of the `joined` rooms. A user who has a
@@ -143,6 +129,7 @@ impl Privacy {
 
     pub(super) fn on_left(&mut self, room: &Room) {
         self.joined_as_private.retain(|other| other != room);
+        self.withheld.retain(|other| other != room);
         self.private_rooms.on_left(room);
         self.needs_fault_review = true;
     }
@@ -239,7 +226,6 @@ impl Privacy {
         if self.noted_names.forget(room) {
             // Record the name as public. Otherwise the next start would take it from the notes again.
             self.names.note(room, false);
-            self.names.set_changed();
             return true;
         }
         // The name stays private for as long as this node has a key or an invitation for the room.
@@ -260,20 +246,6 @@ impl Privacy {
         self.is_private(room) && !self.private_rooms.has(room)
     }
 
-    /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
-    /// does not know.
-    fn check_public(&self, room: &Room) -> Result<(), Refusal> {
-        // There is such a warning if the file of private rooms is unreadable or damaged.
-        if let Some(why) = self.private_rooms.lost_rooms_warning()
-            && self.names.is_private(room).is_none()
-        {
-            return Err(Refusal::NotAdmitted(format!(
-                "'{room}' may be a private room, and stays closed: {why}"
-            )));
-        }
-        Ok(())
-    }
-
     /// Returns the refusal for writing in a closed room.
     pub(super) fn why_closed(&self, room: &Room) -> Refusal {
         if !self.is_keyless(room) {
@@ -282,7 +254,12 @@ impl Privacy {
                 .why_refused(room)
                 .map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
         }
-        self.check_public(room).err().unwrap_or_else(|| {
+        if self.is_withheld(room)
+            && let Err(refusal) = self.check_entry(room, entry::Intent::Named)
+        {
+            return refusal;
+        }
+        self.check_undamaged(room).err().unwrap_or_else(|| {
             let remedy = "join it with a new invitation, or forget it with 'warren leave --delete'";
             let why = self.private_rooms.lost_rooms_warning().unwrap_or(remedy);
             Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
@@ -412,7 +389,8 @@ impl Privacy {
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();
-        self.noted_names.save(self.names.private(), self.private_rooms.lost_rooms_warning().is_none());
+        let is_complete = self.private_rooms.lost_rooms_warning().is_none();
+        self.noted_names.save(self.names.all(), is_complete, self.names.is_restored());
     }
 
     /// Returns a handle that reports when the keys of private rooms are on the disk, or why they are not.

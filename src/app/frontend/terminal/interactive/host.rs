@@ -34,7 +34,8 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Earlier, Event, EventReader, Handle, Item, MailEvent, MailState, Paging, TransferState,
+            Answer, Command, Earlier, Event, EventReader, Handle, Item, MailEvent, MailState, Paging,
+            TransferState,
         },
         limits::CONTROL_EVENT_BYTES,
         settings::is_lobby,
@@ -102,6 +103,9 @@ async fn join_requested_rooms(hello: &JsonValue, node: &Handle) -> Result<Option
     }
     for name in names {
         let user_command = chat::parse(&format!("join {name}"), None).map_err(|bad| bad.message)?;
+        if let Command::Join(room) = &user_command.command {
+            node.check_named_room(room.clone()).await.map_err(|why| why.to_string())?;
+        }
         if let Answer::Joined { room, .. } =
             node.request(user_command.command).await.map_err(|why| why.to_string())?
         {

@@ -57,7 +57,7 @@ fn with_rooms(test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
         stats: &mut Stats::default(),
         ip_of: &|_| Ipv4Addr::LOCALHOST.into(),
     };
-    rooms.join_room(room(), cx).expect("the room is public");
+    rooms.join_room(room(), crate::engine::rooms::Intent::Chosen, cx).expect("the room is public");
     // Until the first comparison with a neighbour has ended, the log holds the first message of each author.
     let Shared { log, clocks, .. } = &mut rooms.shared;
     log.with_ordering_stage(&room(), |order| order.on_compared(Timestamp::END, now), clocks);
