@@ -67,7 +67,8 @@ impl Story {
         free.retain(|room| !public.contains(room) && !private.contains(room));
         let Some(room) = self.rng.choice(free) else { return };
         self.steps.push(format!("choose {room}, private: {is_private}"));
-        let mut node = self.start(&["--room-file", "/dev/null"]);
+        // The room keeps the node out of the lobby.
+        let mut node = self.start(&["--room", "hall"]);
         if is_private {
             node.invitation(room);
             self.choices.private.insert(room);
