@@ -25,7 +25,7 @@ const MAX_LISTED_ROOMS: usize = 1024;
 const MAX_LISTED_DAMAGED: usize = 8;
 
 /// Files with the user's data that a node never deletes.
-const PERMANENT_FILES: [&str; 10] = [
+const PERMANENT_FILES: [&str; 11] = [
     "contacts",
     "forwards",
     "hub",
@@ -34,6 +34,7 @@ const PERMANENT_FILES: [&str; 10] = [
     "muted",
     "paired-rooms",
     "remembered",
+    "removed",
     "private-rooms",
     names::DATABASE,
 ];
