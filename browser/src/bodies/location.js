@@ -16,6 +16,8 @@ const NAMED = /\.(jpe?g|png|gif|tiff?|bmp|h26.|hei[cf]|jxl|raw|mp4|mov|mkv|avi|m
 const METADATA = /Exif\0\0(II|MM)|II\*\0[\b]\0\0\0|MM\0\*\0\0\0[\b]|adobe\.com\/(exif\/|xap\/1\.0\/\0)|XML:com\.adobe|Photoshop 3\.0\0|Raw profile/;
 /** An embedded JPEG or PNG with further parts before its pixels, such as a comment. */
 const ANNOTATED = /\xe0\0.JFIF.{10}(?!(\xff\xfe\0.Lavc[\d.]+\0)?\xff[\xdb\xe2])|\rIHDR.{0,999}(tEX|[iz]TX)t/s;
+/** A song with a tag for the position, which the sound of a video may have brought along. */
+const SONG_WITH_POSITION = /^(ID3.*TXXX.{7}|(fLaC|OggS).*\0\0\0)[\w.]*(gps|location|latitude|longitude)[\w.-]*[\0=]/is;
 const DRAWING_WITH_PHOTO = /^[^<]{0,9}(<[?!][^>]*>\s*)*<svg.*(data:image\/|GPSLatitude)/s;
 
 /**
@@ -28,7 +30,7 @@ export function withoutLocation(bytes, name, mediaType) {
   const check = (/** @type {unknown} */ isClean) => refuseUnless(isClean, "file", `'${name}' may tell where it was ` +
     "taken, and this page cannot remove that; on a node, 'warren send-file' or 'warren attach --original' sends it as it is");
   const text = latin1(bytes);
-  check(!DRAWING_WITH_PHOTO.test(text));
+  check(!DRAWING_WITH_PHOTO.test(text) && !SONG_WITH_POSITION.test(text));
   if (DRAWN.test(text) || !bytes.includes(0) || ORDINARY.test(text)) return bytes;
   if (BOXED.test(text)) bytes = cleanMovie(bytes, check);
   else if (text.startsWith("GIF8")) bytes = cleanGif(bytes, text, check);

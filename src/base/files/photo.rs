@@ -25,8 +25,8 @@ use format::Format;
 /// A picture or video that may still tell where it was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "it may tell where it was taken, and warren cannot remove that from this file; convert it, or send it as it \
-     is: to one peer with 'warren send-file', or to the room with 'warren attach --original'"
+    "it may tell where it was taken, and warren cannot remove that from this file; convert it to JPEG or MP4, or \
+     send it as it is: to one peer with 'warren send-file', or to the room with 'warren attach --original'"
 )]
 pub(crate) struct Unclean;
 

@@ -1,4 +1,5 @@
-//! Cleans the covers of songs, which can be anybody's photos. The sound and the other tags stay as they are.
+//! Cleans the covers of songs, which can be anybody's photos, and the position that the sound of a video may have
+//! brought along. The sound and the other tags stay as they are.
 
 use std::ops::Range;
 
@@ -9,6 +10,7 @@ use super::{
     cursor::Cursor,
     exif, find_word,
     format::{ASF, Format},
+    is_tag_kept,
 };
 
 /// Maximum size of Vorbis comments, which are copied to be read. It admits a cover of 1.5 MB.
@@ -34,7 +36,7 @@ pub(super) fn clean(bytes: &mut [u8]) -> Option<usize> {
     Some(bytes.len())
 }
 
-/// Cleans the pictures in the ID3v2 tag at the start of `bytes`, and returns the tag's length.
+/// Cleans the pictures and positions in the ID3v2 tag at the start of `bytes`, and returns the tag's length.
 fn clean_id3(bytes: &mut [u8]) -> Option<usize> {
     /// The flags of a tag whose frames are escaped, or follow a further header.
     const IS_TRANSFORMED: usize = 0xc0;
@@ -45,11 +47,11 @@ fn clean_id3(bytes: &mut [u8]) -> Option<usize> {
     let mut frames = Cursor::new(file.skip(size)?);
     if flags & IS_TRANSFORMED == 0 {
         while let Some(frame) = next_frame(bytes, &mut frames, version) {
-            if matches!(&bytes[frame.name], b"APIC" | b"PIC") {
-                if frame.is_transformed {
-                    return None;
-                }
-                clean_id3_picture(&mut bytes[frame.content], version)?;
+            match &bytes[frame.name] {
+                b"APIC" | b"PIC" if frame.is_transformed => return None,
+                b"APIC" | b"PIC" => clean_id3_picture(&mut bytes[frame.content], version)?,
+                b"TXXX" | b"TXX" => clear_id3_position(&mut bytes[frame.content]),
+                _ => {}
             }
         }
     }
@@ -87,11 +89,30 @@ fn without_high_bits(size: usize) -> usize {
 /// The frame has the encoding of its description, the picture's format and purpose, that description, and the picture.
 fn clean_id3_picture(frame: &mut [u8], version: usize) -> Option<()> {
     let (encoding, rest) = frame.split_first_mut()?;
-    let character_bytes = if matches!(*encoding, 1 | 2) { 2 } else { 1 };
     let format_bytes = if version == 2 { 3 } else { rest.iter().position(|byte| *byte == 0)? + 1 };
     let rest = rest.get_mut(format_bytes + 1..)?;
-    let characters = rest.chunks_exact(character_bytes).position(|one| one.iter().all(|byte| *byte == 0))?;
-    clean_cover(&mut rest[(characters + 1) * character_bytes..])
+    let (_description, picture) = split_after_text(rest, *encoding)?;
+    clean_cover(picture)
+}
+
+/// Empties a frame of a user's text if its name is that of a position. The frame has its encoding, that name, and the text.
+fn clear_id3_position(frame: &mut [u8]) {
+    if let Some((encoding, rest)) = frame.split_first_mut()
+        && let Some((name, text)) = split_after_text(rest, *encoding)
+    {
+        // In UTF-16, each of these letters comes with a zero byte.
+        let letters: Vec<u8> = name.iter().copied().filter(u8::is_ascii_alphabetic).collect();
+        if !is_tag_kept(&letters, true) {
+            text.fill(0);
+        }
+    }
+}
+
+/// Splits the bytes of an ID3 frame after the zero character that ends a text in this encoding.
+fn split_after_text(bytes: &mut [u8], encoding: u8) -> Option<(&mut [u8], &mut [u8])> {
+    let character_bytes = if matches!(encoding, 1 | 2) { 2 } else { 1 };
+    let characters = bytes.chunks_exact(character_bytes).position(|one| one.iter().all(|byte| *byte == 0))?;
+    Some(bytes.split_at_mut((characters + 1) * character_bytes))
 }
 
 /// A tag may also have the address of its cover, or nothing.
@@ -126,7 +147,7 @@ fn clean_flac(bytes: &mut [u8]) -> Option<()> {
         let size = rest.big(bytes, 3)?;
         let block = &mut bytes[rest.skip(size)?];
         match kind & !IS_LAST {
-            COMMENTS => clean_comments(block)?,
+            COMMENTS => clear_positions(block).and_then(|()| clean_comments(block))?,
             PICTURE => clean_cover(picture_of(block)?)?,
             _ => {}
         }
@@ -165,6 +186,11 @@ fn clean_ogg(bytes: &mut [u8]) -> Option<()> {
         }
         if tags.len() > MAX_COMMENT_BYTES {
             return None;
+        }
+    }
+    for header in [&b"\x03vorbis"[..], b"OpusTags"] {
+        if let Some(at) = find_word(&tags, header) {
+            clear_positions(&mut tags[at + header.len()..])?;
         }
     }
     clean_comments(&mut tags)?;
@@ -209,6 +235,23 @@ fn update_checksum(page: &mut [u8]) {
     // Unlike cksum, Ogg does not invert the result.
     let checksum = !CRC.checksum(page);
     page[PLACE].copy_from_slice(&checksum.to_le_bytes());
+}
+
+/// Overwrites the positions in a list of Vorbis comments, which begins with the encoder's name and their number.
+fn clear_positions(list: &mut [u8]) -> Option<()> {
+    let mut rest = Cursor::new(0..list.len());
+    let name_bytes = rest.little(list, 4)?;
+    rest.skip(name_bytes)?;
+    for _ in 0..rest.little(list, 4)? {
+        let length = rest.little(list, 4)?;
+        let comment = &mut list[rest.skip(length)?];
+        if let Some(at) = comment.iter().position(|byte| *byte == b'=')
+            && !is_tag_kept(&comment[..at], true)
+        {
+            comment[at + 1..].fill(b' ');
+        }
+    }
+    Some(())
 }
 
 /// Cleans the covers among Vorbis comments. Each comment follows its length, and a cover is in base64.

@@ -142,7 +142,9 @@ impl Corpus {
             let tags = "-map 1 -metadata title=Velocity -metadata artist=Exif -metadata genre=Relocation";
             words += &self.add(tags, &format!("song.{extension}"), Fate::Unchanged);
         }
-        words += &self.add("-map 1 -metadata location=@", "memo.m4a", Fate::Cleaned);
+        for extension in ["m4a", "mp3", "flac", "ogg", "opus"] {
+            words += &self.add("-map 1 -metadata location=@", &format!("memo.{extension}"), Fate::Cleaned);
+        }
         self.ffmpeg(&words);
     }
 
