@@ -51,7 +51,10 @@ pub(super) fn mark(text: &str, is_hidden: &mut [bool]) {
     let words = words(text);
     for first in 0..words.len() {
         for count in 2..=CODE_WORDS {
+            // Cameras and scanners put groups of four into the names of files.
+            let is_file_name = words.iter().skip(first + count - 1).take(2).any(Word::is_extension);
             if let Some(groups) = words.get(first..first + count)
+                && !is_file_name
                 && is_grouped_code(groups)
             {
                 mark_words(groups, is_hidden);
@@ -203,6 +206,11 @@ impl Word<'_> {
     fn is_attached(&self) -> bool {
         (self.gap.contains('\n') && !self.gap.contains('\''))
             || self.gap.chars().all(|c| matches!(c, '-' | '_' | '+' | '\\') || is_invisible(c))
+    }
+
+    /// Whether this is the ending of a file's name. One of four letters could be a group of a code.
+    fn is_extension(&self) -> bool {
+        self.gap == "." && self.text.len() == 3 && self.text.starts_with(|c: char| c.is_ascii_alphabetic())
     }
 
     /// Whether this is a number, a word as a sentence has it, or a peer ID.

@@ -13,6 +13,7 @@ fn names_addresses_and_advice_stay_readable() {
         "rpi4b-lab2-node1, stm32f407g-disc1 and ESP32-S3-DevKitC-1 have IPv4 UPnP mDNS with TCP DHT over QUIC",
         "cannot read '/media/ada/3f2b1c4d-9a1b-4c2d-8e3f-0a1b2c3d4e5f/MyHoliday2024/IMG_20240101_123456.jpg'",
         "'/tmp/tmp.Xk3PqZ9aBc/armv7-unknown-linux-musleabihf/deps/app-1f2e3d4c5b6a7f80' has ended",
+        "cannot send '8F3A2B1C-9D4E-4F6A-B7C8-1A2B3C4D5E6F.JPG' or 'SCAN-2024-0612-0001.pdf'",
         "ConnectionClosedByRemotePeer at 2027-01-10T01:22:29Z from [2001:db8:85a3:8d3:1319:8a2e:370:7348]:4001",
         &format!(
             "/ip4/192.0.2.1/udp/1/quic-v1/certhash/uEiDDq4_xNyDorZBH3TlGazyJdOWSwvo4PUo5YHFMrvDE8g/p2p/{peer}"

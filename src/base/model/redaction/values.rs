@@ -49,7 +49,7 @@ fn private_parts_of_url(value: &str) -> [&str; 3] {
     // A URL has lost a slash if it was taken for a path, and its scheme if it was taken for `PEER:PORT`.
     let after_scheme = ["://", "http:/", "https:/"].iter().find_map(|start| Some(value.split_once(start)?.1));
     let Some(url) = after_scheme.or(value.strip_prefix("//")) else {
-        // Without a scheme, `ada@pi` is a user at a peer, `/home/ada@example.org` a path, and `why?` no query.
+        // Without a scheme, `ada@pi` is a user at a peer, `/srv/ada@example.org` a path, and `why?` no query.
         let (login, host) = value.rsplit_once('@').unwrap_or_default();
         let is_login = login.contains(':') || (host.contains(['.', ':']) && !login.contains(['/', ' ']));
         let (_path, query) = value.split_once('?').unwrap_or_default();
