@@ -47,6 +47,9 @@ struct Findings {
 /// warning.
 pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     let mut findings = Findings::default();
+    if let Some(file) = &config.source.blank_file {
+        print_error(&format!("'{file}' is empty, so the node would run without its options and permissions"));
+    }
     findings.key(config);
     if let Some(kept) = &config.kept {
         let is_named = ReadOptions::of(&config.source).all.state_dir.is_some();
