@@ -241,7 +241,7 @@ arguments! {
 }
 
 arguments! {
-    /// Another spelling of the commands for a running node. Only 'warren ctl nat' needs it.
+    /// Another spelling of the commands for a running node. Only 'nat' needs it.
     struct Ctl = subcommand("ctl").in_group(Group::Scripts).with_help_word().needs(features::CONTROL);
 
     /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,

@@ -133,7 +133,7 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     rows().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<&str> = rows().map(|row| row.name).collect();
         let given = excerpt(name, COMMAND_NAME_CHARS);
-        let message = format!("unknown command '{given}'; the commands are: {}", names.join(" "));
+        let message = format!("unknown command '{given}'; there are: {}", names.join(" "));
         BadLine::new("bad_command", message)
     })
 }
