@@ -98,7 +98,7 @@ fn a_command_fails_unless_its_result_holds_and_may_then_be_repeated() {
         drop(owner);
         member.node.done("direct", &[("peerId", &office), ("text", "waits")]);
         let removal = run(&member, &format!("remove {office}"));
-        assert!(removal.code == Some(1) && removal.stderr.contains("only an owner"), "{removal:?}");
+        assert!(removal.code == Some(1) && removal.stderr.contains("still reads 'plant'"), "{removal:?}");
         assert!(removal.stderr.contains("dropped 1 undelivered direct message"), "{removal:?}");
     });
 }

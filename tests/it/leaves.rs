@@ -331,7 +331,7 @@ fn short_id(machine: &Machine) -> String {
 }
 
 #[test]
-fn a_removed_or_replaced_leaf_loses_its_stored_permissions_and_the_others_are_named() {
+fn a_removed_or_replaced_leaf_loses_its_permissions() {
     let mut hub = Hub::start(&[]);
     let cellar = hub.leaf("cellar", &[]);
     let attic = hub.leaf("attic", &[]);
@@ -350,8 +350,8 @@ fn a_removed_or_replaced_leaf_loses_its_stored_permissions_and_the_others_are_na
     assert_eq!(approved.texts("endedRights"), ["7022", "operator", "files"]);
     assert!(!approved.has("hasRights"));
     let Ended { code, stderr: notes, .. } = run(&hub.machine, &format!("remove {}", short_id(&attic)));
-    assert_eq!(code, Some(1), "a configured rule remains");
-    assert!(notes.contains("7022, operator, files") && notes.contains("configuration file: 7023"), "{notes}");
+    assert_eq!(code, Some(0), "{notes}");
+    assert!(notes.contains("have ended: 7022, operator, files, 7023"), "{notes}");
     hub.machine.node.program.signal(Signal::KILL);
     hub.machine.node.program.ends_within(PATIENCE);
     hub.restart();

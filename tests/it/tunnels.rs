@@ -26,10 +26,15 @@ struct Machine {
     dir: Dir,
 }
 
+/// Writes the configuration file with a comment, since a node takes an empty file for a loss.
+fn write_config(dir: &Dir, config: &str) -> String {
+    dir.file("config", format!("# options\n{config}"), 0o600)
+}
+
 impl Machine {
     fn start(name: &str, config: &str) -> Self {
         let dir = Dir::new();
-        let file = dir.file("config", config, 0o600);
+        let file = write_config(&dir, config);
         Machine { node: Node::start(name, &["--control", &dir.path("control"), "--config", &file]), dir }
     }
 
@@ -41,7 +46,7 @@ impl Machine {
     }
 
     fn configure(&mut self, config: &str) {
-        self.dir.file("config", config, 0o600);
+        write_config(&self.dir, config);
         self.node.done("reload", &[]);
     }
 

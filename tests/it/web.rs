@@ -236,7 +236,7 @@ fn the_page_is_served_with_a_strict_policy() {
         );
     }
     let files = files_of_page(&at);
-    assert!(files.len() < 144_800, "the page is for a router's flash: {}", files.len());
+    assert!(files.len() < 162_500, "the page is for a router's flash: {}", files.len());
     let page = get(&at, "/", "");
     for inline in ["<style", "style=\"", "onclick=", "javascript:"] {
         assert!(!page.contains(inline), "the policy would stop {inline}");

@@ -237,7 +237,7 @@ fn lossy_line(server: SocketAddr, is_lossy: Arc<AtomicBool>) -> u16 {
 fn over_quic_a_lost_datagram_holds_up_no_other() {
     let start = |name, more: &[&str]| {
         let dir = Dir::new();
-        let (control, config) = (dir.path("control"), dir.file("config", "", 0o600));
+        let (control, config) = (dir.path("control"), dir.file("config", "# no options", 0o600));
         let words = ["run", "--no-discovery", "--control", &control, "--config", &config, "--listen"];
         let words = [&words[..], &["/ip4/127.0.0.1/udp/0/quic-v1"], more].concat();
         Machine { node: Node::with_words(name, &words), dir }
