@@ -240,6 +240,20 @@ fn a_revoked_holder_runs_no_further_job_and_loses_the_board() {
 }
 
 #[test]
+fn a_hold_fails_if_its_command_ends_while_the_board_denies_it() {
+    in_virtual_time(|| {
+        let mut dev = Machine::developer(&[]);
+        let pi = dev.member("pi", &[]);
+        assert_eq!(pi.run(&["allow", "room lab", "exec"]).code, Some(0));
+        let mut hold = dev.hold(&["--on", "pi"]);
+        assert_eq!(pi.run(&["allow", "--undo", "room lab", "exec"]).code, Some(0));
+        hold.write("sleep 20; exit 0\n");
+        assert_eq!(hold.ends_within(PATIENCE), Some(125));
+        assert!(hold.log().contains("the board runs no jobs for this node any more"), "{}", hold.log());
+    });
+}
+
+#[test]
 fn a_command_keeps_the_process_group_and_the_files_of_its_caller() {
     let mut dev = Machine::developer(&[]);
     let _pi = dev.board("pi", &[]);

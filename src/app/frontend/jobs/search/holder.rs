@@ -63,6 +63,8 @@ pub(super) struct Holder {
     id: u64,
     /// `None` while the board is away.
     call: Option<OpenCall>,
+    /// Since when the board has denied each call.
+    denied_since: Option<Instant>,
 }
 
 /// The end of a hold before that of its command.
@@ -74,7 +76,7 @@ struct Loss {
 
 impl Holder {
     pub(super) fn without_call(handle: Handle, board: PeerId, id: u64) -> Self {
-        Holder { handle, board, id, call: None }
+        Holder { handle, board, id, call: None, denied_since: None }
     }
 
     /// Answers a board's offer with this hold. Returns `None` unless the board confirms it.
@@ -155,7 +157,12 @@ impl Holder {
         if self.call.is_some() && silence < ANSWER_TIME {
             return None;
         }
-        timeout(FAREWELL_TIME, self.resume(lease)).await?.err()
+        if let Some(resumed) = timeout(FAREWELL_TIME, self.resume(lease)).await {
+            return resumed.err();
+        }
+        // A board that is away counts as rebooting, but one that keeps denying its holder does not.
+        let is_denied = self.denied_since.is_some_and(|since| since.elapsed() >= ANSWER_TIME);
+        is_denied.then_some(Loss { cause: Cause::Denied, is_board_free: false })
     }
 
     /// Replaces the call, and renews the lease over the new one.
@@ -182,13 +189,17 @@ impl Holder {
     }
 
     /// Calls the board until it greets. Returns `None` if it has withdrawn this node's permission.
-    async fn call_board(&self) -> Option<OpenCall> {
+    async fn call_board(&mut self) -> Option<OpenCall> {
         let began_at = Instant::now();
         let mut was_away = false;
         while was_away || began_at.elapsed() < DENIAL {
-            match timeout(ANSWER_TIME, OpenCall::open(&self.handle, self.board, Service::Exec)).await {
+            let answer = timeout(ANSWER_TIME, OpenCall::open(&self.handle, self.board, Service::Exec)).await;
+            let denied_since = self.denied_since.take();
+            match answer {
                 Some(Ok(call)) => return Some(call),
-                Some(Err(Reason::Denied | Reason::Expired | Reason::Unsupported)) => {}
+                Some(Err(Reason::Denied | Reason::Expired | Reason::Unsupported)) => {
+                    self.denied_since = Some(denied_since.unwrap_or_else(Instant::now));
+                }
                 Some(Err(_)) | None => was_away = true,
             }
             Delay::new(RETRY_PAUSE).await;
