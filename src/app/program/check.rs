@@ -69,6 +69,15 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
         findings.on_optional_disk(INBOX, &dir, Findings::inbox);
     }
+    if features::EXEC.is_built {
+        for path in &ReadOptions::of(&config.source).all.share_with_jobs {
+            if !store::exists(&os_text::decode(path)) {
+                print_error(&format!(
+                    "--share-with-jobs: '{path}' does not exist, so jobs do not see it yet"
+                ));
+            }
+        }
+    }
     let Some(last_failure) = findings.failures.pop() else { return Ok(()) };
     for earlier in &findings.failures {
         print_error(earlier);
