@@ -1,10 +1,10 @@
 //! A board whose jobs share a nearly full disk with its history.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Machine, assert_prints, confinement::processes_with, entries};
+use super::{Machine, assert_fails, assert_prints, confinement::processes_with, entries};
 use crate::net::{Dir, Node, PATIENCE, until};
 
 const MB: usize = 1 << 20;
@@ -48,7 +48,7 @@ impl Drop for Paused {
     }
 }
 
-/// Starts a board whose card has 20 MB free, of which a history leaves 10.
+/// Starts a board whose card has 20 MB free, of which a history leaves 10. Jobs share the card's folder `scratch`.
 fn board_on_card(dev: &mut Machine) -> (Card, Machine) {
     let dir = Dir::new();
     let card = Card(dir.path("pi"));
@@ -59,8 +59,12 @@ fn board_on_card(dev: &mut Machine) -> (Card, Machine) {
     card.fill("system", 20 * MB);
     let invitation = dev.node.invitation("lab");
     let history = format!("{}/history", card.0);
-    let options =
-        ["--room", &invitation, "--allow-exec", "room lab", "--history", &history, "--keep-disk", "1G"];
+    let scratch = format!("{}/scratch", card.0);
+    fs::create_dir(&scratch).expect("a folder");
+    fs::set_permissions(&scratch, fs::Permissions::from_mode(0o777)).expect("a mode");
+    let mut options =
+        vec!["--room", &invitation, "--allow-exec", "room lab", "--history", &history, "--keep-disk", "1G"];
+    options.extend(["--share-with-jobs", &scratch]);
     let pi = Machine { node: Node::lasting(&dir.into(), "pi", &options) };
     dev.until_device(&pi, |device| device.has("board"));
     (card, pi)
@@ -148,4 +152,19 @@ fn a_job_that_fills_the_disk_is_stopped_and_costs_no_message() {
     chat(&pi, 200);
     drop(paused);
     assert_eq!(job.ends_within(PATIENCE), Some(125));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn repeated_jobs_do_not_fill_the_disk_through_a_shared_folder() {
+    let mut dev = Machine::developer(&[]);
+    let (card, _pi) = board_on_card(&mut dev);
+    fs::remove_file(format!("{}/system", card.0)).expect("removed");
+    card.fill("system", 40 * MB);
+    let append = format!("head -c {} /dev/zero >>{}/scratch/log || exit 3", 6 * MB, card.0);
+    for _ in 0..3 {
+        assert_prints(&dev.job(&[], &append), "");
+    }
+    assert_fails(&dev.job(&[], &append), 3, &["Read-only file system"]);
+    assert!(card.free_bytes() > 20 * MB);
 }

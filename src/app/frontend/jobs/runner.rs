@@ -282,7 +282,14 @@ impl Runner {
         let layout = if settings.is_unconfined {
             None
         } else {
-            Some(Layout::new(settings, &self.dir, &Visitor::new(account.as_ref()), &mut self.survey)?)
+            let short_device = history_lock.as_ref().and_then(HistoryLock::short_device);
+            Some(Layout::new(
+                settings,
+                &self.dir,
+                short_device,
+                &Visitor::new(account.as_ref()),
+                &mut self.survey,
+            )?)
         };
         let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), layout);
         let reserve = history_lock.as_ref().map(HistoryLock::reserve);

@@ -97,10 +97,11 @@ pub(super) struct Alias {
 }
 
 impl Layout {
-    /// Lays out the next job of the runner with the directory `workspace`.
+    /// Lays out the next job of the runner with the directory `workspace`. What is shared from `short_device` is read-only.
     pub(super) fn new(
         settings: &RunnerSettings,
         workspace: &Path,
+        short_device: Option<u64>,
         visitor: &Visitor,
         survey: &mut Survey,
     ) -> io::Result<Self> {
@@ -126,8 +127,11 @@ impl Layout {
         system.push(DEVICES.into());
         added.extend(resolve(DEVICE_CONTROLS.iter().map(Path::new), &mut links));
         added.sort_unstable();
-        // Otherwise a job could rename the folder around a hidden entry, and the next job would find that entry.
-        let is_writable = |path: &&PathBuf| !hidden.iter().any(|inner| inner.starts_with(path));
+        let is_writable = |path: &&PathBuf| {
+            // A job could rename the folder around a hidden entry, and the next job would find that entry.
+            let has_hidden = hidden.iter().any(|inner| inner.starts_with(path));
+            !has_hidden && !path.metadata().is_ok_and(|metadata| Some(metadata.dev()) == short_device)
+        };
         Ok(Layout {
             system: system.iter().map(|path| bytes_of(path)).collect(),
             added: added.iter().map(|path| bytes_of(path)).collect(),

@@ -7,6 +7,7 @@
 
 use std::{
     fs::{File, TryLockError},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -37,7 +38,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct HistoryLock {
     dir: File,
     path: PathBuf,
-    free_before: u64,
+    disk_before: Disk,
 }
 
 /// The free space below which a job is stopped.
@@ -56,7 +57,14 @@ impl HistoryLock {
         while matches!(dir.try_lock_shared(), Err(TryLockError::WouldBlock)) && began.elapsed() < LOCK_WAIT {
             thread::sleep(Duration::from_millis(1));
         }
-        Some(HistoryLock { dir, path: path.into(), free_before: Disk::of(path)?.free })
+        Some(HistoryLock { dir, path: path.into(), disk_before: Disk::of(path)? })
+    }
+
+    /// Returns the device of the history's disk if that disk was within the full reserve before the job. What a job writes
+    /// into a shared folder stays, so repeated jobs would use up each smaller reserve in turn.
+    pub(super) fn short_device(&self) -> Option<u64> {
+        let is_short = self.disk_before.free < RESERVE_BYTES.min(self.disk_before.size / RESERVE_DIVISOR);
+        if is_short { self.dir.metadata().ok().map(|metadata| metadata.dev()) } else { None }
     }
 
     /// Returns the reserve for a job that starts now.
@@ -72,7 +80,7 @@ impl Drop for HistoryLock {
         // Some file systems report the space of a deleted file as free only after their next commit.
         if let Some(disk) = Disk::of(&self.path)
             && disk.allows(0) < RESERVE_BYTES
-            && disk.free < self.free_before - self.free_before / RESERVE_DIVISOR
+            && disk.free < self.disk_before.free - self.disk_before.free / RESERVE_DIVISOR
         {
             // The commit comes within seconds anyway.
             let _ = rustix::fs::syncfs(&self.dir);
