@@ -81,7 +81,12 @@ impl AccessLog {
             Reason::Unreachable | Reason::TimedOut => "no answer",
             Reason::Busy => "too many connections",
         };
-        self.write(Kind::Refused, format!("{peer} was refused {}: {why}", shown(name)), now);
+        let target = match shown(name).rsplit_once(':') {
+            // The port of an unknown name may be the beginning of a password in a malformed URL.
+            Some((host, _)) if reason == Reason::UnknownName => host,
+            _ => shown(name),
+        };
+        self.write(Kind::Refused, format!("{peer} was refused {target}: {why}"), now);
     }
 
     /// Logs the refusal of a peer that has no permission at all.

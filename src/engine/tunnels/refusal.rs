@@ -64,6 +64,8 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Lost, _) => "the connection was lost",
     };
     let what = match service {
+        // In `http://ada:4711/x@nas/`, the unknown name is a user, and the port begins a password.
+        Service::Lan(LanService::Host(name, _)) if reason == Reason::UnknownName => format!("'{name}'"),
         Service::Lan(LanService::Host(name, port) | LanService::Typed(name, port)) => {
             format!("'{name}:{port}'")
         }
@@ -79,4 +81,17 @@ fn port_word(port: &Port) -> String {
     let word = Permission::Port(*port).to_string();
     // A shell would treat the brackets of an IPv6 address as a pattern.
     if word.starts_with('[') { format!("\"{word}\"") } else { word }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_of_an_unknown_name_is_not_shown() {
+        let service = Service::Lan(LanService::Host("ada".into(), 4711));
+        let text = |reason| refusal(&PeerId::random(), PeerId::random(), &service, reason).to_string();
+        assert!(text(Reason::UnknownName).starts_with("'ada' at "));
+        assert!(text(Reason::Refused).starts_with("'ada:4711' at "));
+    }
 }
