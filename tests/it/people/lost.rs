@@ -74,21 +74,24 @@ fn one_command_shuts_the_stolen_founder_out_of_messages_and_ports() {
 
 #[test]
 fn the_code_wins_where_the_thief_has_acted_first() {
-    let ([mut laptop, mut pi, mut bob], port) = family();
-    let code = make_code(&laptop, &[&pi, &bob]);
-    output(&laptop, "remove --room family ada/pi");
-    listed(&mut bob, "removed", &pi.peer);
-    let friend = admit(&mut laptop, "pc", "--owner --as eve");
-    output(&laptop, "remove --room family bob");
-    let line = "recover family --remove ada/laptop --keep bob";
-    let plan =
-        until("the plan", || Some(with_input(&pi, line, &code)).filter(|plan| !plan.stdout.is_empty()));
-    assert!(plan.code == Some(1) && plan.stderr.contains("the owners will be: ada/pi ("), "{plan:?}");
-    assert!(plan.stdout.contains("removed from family:\n  ada/laptop"), "{plan:?}");
-    let done = with_input(&pi, &format!("{line} --yes"), &format!("family:\r\n{}\r\n", code.to_lowercase()));
-    assert_eq!(done.code, Some(0), "{done:?}");
-    check_shut_out(&mut laptop, &mut pi, &mut bob, port);
-    assert!(!reaches(&friend, &bob.peer, port));
+    in_virtual_time(|| {
+        let ([mut laptop, mut pi, mut bob], port) = family();
+        let code = make_code(&laptop, &[&pi, &bob]);
+        output(&laptop, "remove --room family ada/pi");
+        listed(&mut bob, "removed", &pi.peer);
+        let friend = admit(&mut laptop, "pc", "--owner --as eve");
+        output(&laptop, "remove --room family bob");
+        let line = "recover family --remove ada/laptop --keep bob";
+        let plan =
+            until("the plan", || Some(with_input(&pi, line, &code)).filter(|plan| !plan.stdout.is_empty()));
+        assert!(plan.code == Some(1) && plan.stderr.contains("the owners will be: ada/pi ("), "{plan:?}");
+        assert!(plan.stdout.contains("removed from family:\n  ada/laptop"), "{plan:?}");
+        let done =
+            with_input(&pi, &format!("{line} --yes"), &format!("family:\r\n{}\r\n", code.to_lowercase()));
+        assert_eq!(done.code, Some(0), "{done:?}");
+        check_shut_out(&mut laptop, &mut pi, &mut bob, port);
+        assert!(!reaches(&friend, &bob.peer, port));
+    });
 }
 
 #[test]
