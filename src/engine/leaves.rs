@@ -20,6 +20,7 @@ mod limits;
 mod link;
 mod links;
 mod listing;
+mod numbering;
 mod pump;
 mod registry;
 mod storing;
@@ -230,8 +231,9 @@ impl Leaves {
     /// Answers a call with the reason for its refusal.
     fn refuse(&mut self, Call { caller, mut stream, .. }: Call, refusal: String) {
         logs::info!("the device {} is refused: {refusal}", caller.peer);
+        let removal = self.hub.proof_of_removal(&caller.peer).unwrap_or_default();
         let refuse = async move {
-            frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
+            frame::write(&mut stream, &Greeting { refusal, removal, ..Greeting::default() }).await?;
             // A reset could overtake the refusal, so wait until the leaf closes the stream.
             stream.read(&mut [0]).await.map(|_| GreetingResult::Nothing)
         };

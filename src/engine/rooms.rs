@@ -24,6 +24,7 @@ pub(crate) mod order;
 mod outbox;
 pub(crate) mod plain;
 pub(crate) mod private;
+mod provenance;
 pub(crate) mod replay;
 pub(crate) mod series;
 mod service;
@@ -34,7 +35,8 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::{link_progress::LinkProgress, received_commands::ReceivedCommands},
+    history::ledger::link_progress::LinkProgress,
+    provenance::{Epoch, Source},
     service::{
         Arrival, Intent, Outcome, Progress,
         bridge::{Bridge, BridgedMessage, FarEnd, Read},

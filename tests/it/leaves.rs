@@ -299,7 +299,7 @@ fn a_large_value_that_did_not_fit_comes_once_when_the_leaf_has_room() {
 }
 
 #[test]
-fn a_restored_hub_gives_its_leaves_a_gap_and_its_own_values_and_can_repeat_a_removal() {
+fn a_restored_hub_gives_its_leaves_a_gap_and_takes_their_settings_and_can_repeat_a_removal() {
     let mut hub = Hub::start(&[]);
     let (state, backup) = (hub.machine.dir.path("kept"), hub.machine.dir.path("backup"));
     let mut cellar = hub.leaf("cellar", &[]);
@@ -317,9 +317,8 @@ fn a_restored_hub_gives_its_leaves_a_gap_and_its_own_values_and_can_repeat_a_rem
     );
     hub.restart();
     assert_eq!(cellar.node.event("gap").text("nick"), "hub");
-    until("the old value", || {
-        (run(&cellar, "sub plant/all/mode --last -n 1").stdout == "old\n").then_some(())
-    });
+    hub.until("sub plant/all/mode --last -n 1", "new");
+    assert_eq!(ok(&cellar, "sub plant/all/mode --last -n 1"), "new\n");
     until("a removal", || (run(&hub.machine, "remove attic").code == Some(0)).then_some(()));
     let roster = hub.machine.node.done("members", &[]);
     assert_eq!(["waiting", "removed"].map(|list| roster.list(list).len()), [0, 1]);

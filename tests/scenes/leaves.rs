@@ -4,6 +4,7 @@ mod diskless;
 mod late_commands;
 mod life;
 mod many_starts;
+mod restores;
 mod site;
 
 use std::{

@@ -168,13 +168,6 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         public_rooms_in: file::public_rooms_in,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
-    // Permanent files are the state files with data that a node never deletes. The file `leaves` shows that
-    // the node is a hub.
-    if contents.permanent_files.contains(&"leaves") {
-        print_error(
-            "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",
-        );
-    }
     print(&summary(&contents, Some(&to.dir), &replaced)).map_err(Fault::Stdio)
 }
 

@@ -40,6 +40,8 @@ pub(crate) struct Batch {
     /// negative for a goodbye that is dated like the first message of its run.
     pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
+    /// The envelope's field of that name. It is empty unless the messages have crossed between a hub and a leaf.
+    pub(crate) provenance: Box<[u8]>,
 }
 
 /// How a retained message ranks against the others of its subject at the time when a reader gets it. As in
@@ -114,6 +116,7 @@ impl Batch {
             lead: 0,
             pause: None,
             standing: Standing::default(),
+            provenance: Box::default(),
             // A run's ID is the timestamp of its beginning, whose upper 48 bits are milliseconds.
             run_age: time.ms().saturating_sub(place.run >> 16).cast_signed(),
         }

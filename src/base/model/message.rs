@@ -30,4 +30,7 @@ pub(crate) struct Message {
     /// If the message has crossed between a hub and a leaf: when each of its payloads was first published, in
     /// milliseconds since 1970. A message has several payloads if it is a batch.
     pub(crate) taken_ms: Option<std::sync::Arc<[u64]>>,
+    /// The ID of each payload, if that does not follow from `id`. A leaf's reading keeps its ID when a restored
+    /// hub signs it again.
+    pub(crate) ids: Option<std::sync::Arc<[MessageId]>>,
 }

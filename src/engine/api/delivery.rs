@@ -52,7 +52,8 @@ pub(crate) struct Cache<'a> {
 /// The event for one message of a batch.
 pub(super) struct MessageEvent {
     pub(super) event: Arc<Event>,
-    /// How many message numbers the event uses. It is more than 1 only for a batch that cannot be unpacked.
+    /// How many message numbers the event uses. A batch's first event also uses those of hidden repeats, and a
+    /// batch that cannot be unpacked has only one event.
     pub(super) messages: u32,
     /// How many messages of the batch follow.
     pub(super) messages_after: u32,
@@ -93,9 +94,14 @@ impl<'a> Delivery<'a> {
             && message.content.batch().is_some()
         {
             let mut messages_after = batch.messages;
+            let mut hidden_count = batch.messages.saturating_sub(message.content.messages());
             message.unpack(&mut |single| {
                 // `unpack` passes on the batch itself if it has no valid payload.
-                let messages = if single.content.batch().is_some() { batch.messages } else { 1 };
+                let messages = if single.content.batch().is_some() {
+                    batch.messages
+                } else {
+                    1 + std::mem::take(&mut hidden_count)
+                };
                 messages_after -= messages;
                 events.push(MessageEvent {
                     event: Arc::new(event_of(single, batch.origin)),

@@ -4,7 +4,7 @@ use crate::base::model::{Content, Data, Message, MessageId};
 
 impl Message {
     /// Calls `visit` with one message for each payload of a batch, or with this message if it is not a batch.
-    /// See [`id_in_batch`] for their IDs.
+    /// See [`Self::id_of`] for their IDs.
     pub(crate) fn unpack(&self, visit: &mut dyn FnMut(&Message)) {
         let Some(batch) = self.content.batch() else { return visit(self) };
         let mut single = self.clone();
@@ -25,7 +25,7 @@ impl Message {
                     *content = Content::Data(Data::new(subject, value.bytes.to_vec(), false));
                 }
             }
-            single.id = id_in_batch(self.id, index);
+            single.id = self.id_of(index);
             // `taken_ms` lists when each payload was first published. Keep only this payload's time.
             single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
             visit(&single);
@@ -35,6 +35,12 @@ impl Message {
         if single.content.batch().is_some() {
             visit(self);
         }
+    }
+
+    /// Returns the ID of one payload of a batch.
+    pub(crate) fn id_of(&self, index: usize) -> MessageId {
+        let own = self.ids.as_ref().and_then(|ids| ids.get(index));
+        own.copied().unwrap_or_else(|| id_in_batch(self.id, index))
     }
 }
 

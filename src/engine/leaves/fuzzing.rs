@@ -27,10 +27,13 @@ pub(crate) fn files() -> Vec<Vec<u8>> {
     let leaves = format!(
         "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.6\n"
     );
-    vec![leaves.into(), b"warren hub 1\nname attic\nhistory on\nformer 3fa2c01b\n".into()]
+    vec![
+        leaves.into(),
+        b"warren hub 1\nname attic\nhistory on\nremoval AAAAAAAAAAAAAAAAAAAAAA\nformer 3fa2c01b\n".into(),
+    ]
 }
 
-/// Reads the input as a greeting and as a frame of a leaf, which must not get a message past its own name.
+/// Reads the input as a greeting and as a frame of a leaf, which must not get a reading past its own name.
 pub(crate) fn stream(input: &[u8]) -> bool {
     let mut registry = Registry::default();
     registry.read(&files()[0]);
@@ -44,8 +47,10 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     let messages: Vec<_> =
         frame.messages.into_iter().map_while(|message| link.convert_for_room(message)).collect();
     for message in &messages {
+        // The hub checks the voucher of a setting later.
+        let scopes: &[&str] = if message.voucher.is_some() { &["all", "to/attic"] } else { &["attic"] };
         assert!(
-            leaf::scope(&message.subject) == "attic"
+            scopes.contains(&leaf::scope(&message.subject))
                 && message.subject.parse::<Subject>().is_ok()
                 && message.large.is_empty()
         );

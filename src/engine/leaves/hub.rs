@@ -45,6 +45,9 @@ use crate::{
 /// invitations; the other 12 bytes prove who has created the invitation.
 const NONCE_BYTES: usize = 4;
 
+/// Bytes of the proof of a removal.
+pub(super) const REMOVAL_BYTES: usize = 16;
+
 pub(crate) struct Hub {
     pub(super) registry: Registry,
     /// This node's key, from which the seeds of invitations are derived.
@@ -52,6 +55,8 @@ pub(crate) struct Hub {
     /// The IDs of the ledgers that already have a `LinkProgress` for every leaf of their room. A room's
     /// ledger records which messages have arrived, and is stored with the history.
     prepared_ledgers: Vec<u64>,
+    /// Leaves that have just proved their removal, and still have their permissions.
+    recalled_removals: Vec<PeerId>,
     faults: FaultList,
 }
 
@@ -73,7 +78,13 @@ pub(crate) struct Renaming {
 
 impl Hub {
     pub(crate) fn new(registry: Registry, key: &Keypair, faults: &FaultList) -> Self {
-        Hub { registry, key: key.clone(), prepared_ledgers: Vec::new(), faults: faults.clone() }
+        Hub {
+            registry,
+            key: key.clone(),
+            prepared_ledgers: Vec::new(),
+            recalled_removals: Vec::new(),
+            faults: faults.clone(),
+        }
     }
 
     /// Whether this node has ever invited a leaf.
@@ -148,6 +159,7 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<Option<(Greeting, LinkOutput)>, AdmissionError> {
+        self.check_removal(peer, greeting, rooms, links)?;
         if self.registry.invitation(greeting).is_none() && self.check_file().is_ok() {
             self.restore_forgotten_invitation(&greeting.seed, rooms);
         }
@@ -177,6 +189,49 @@ impl Hub {
         let Some(mut bridge) = rooms.bridge() else { return Ok(None) };
         let Some(answer) = links.greeting(&peer, &far_end, &mut bridge) else { return Ok(None) };
         Ok(links.open(peer, far_end, greeting, &mut bridge).map(|output| (answer, output)))
+    }
+
+    /// Returns the proof that this hub has removed a leaf. It also says whether the leaf's invitation is closed.
+    pub(super) fn proof_of_removal(&self, peer: &PeerId) -> Option<Vec<u8>> {
+        let leaf = self.registry.leaves.get(peer).filter(|leaf| leaf.is_removed)?;
+        let is_open =
+            self.registry.invitations.iter().any(|other| other.id == leaf.invitation && other.is_open);
+        self.derive_removal(peer, is_open)
+    }
+
+    fn derive_removal(&self, peer: &PeerId, keeps_invitation: bool) -> Option<Vec<u8>> {
+        let input = [&b"warren leaf removal"[..], &[keeps_invitation.into()], &peer.to_bytes()].concat();
+        Some(self.key.derive_secret(&input)?[..REMOVAL_BYTES].to_vec())
+    }
+
+    /// Fails if a caller proves that this hub has removed it, and repeats a forgotten removal.
+    fn check_removal(
+        &mut self,
+        peer: PeerId,
+        greeting: &Greeting,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Result<(), AdmissionError> {
+        let presented = registry::hash_of(&greeting.removal);
+        for keeps_invitation in [false, true] {
+            if self
+                .derive_removal(&peer, keeps_invitation)
+                .is_some_and(|proof| registry::hash_of(&proof) == presented)
+            {
+                if self.has(&peer) {
+                    logs::info!("the leaf {peer} proves that it was removed after the backup of this hub");
+                    self.remove(peer, keeps_invitation, rooms, links);
+                    self.recalled_removals.push(peer);
+                }
+                return Err(AdmissionError::Removed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a leaf that has just proved its removal, and has to lose its permissions.
+    pub(crate) fn take_recalled_removal(&mut self) -> Option<PeerId> {
+        self.recalled_removals.pop()
     }
 
     /// Creates an invitation for leaves to a private room that this node is in.

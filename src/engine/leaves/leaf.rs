@@ -10,6 +10,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{
     links::{LinkOutput, Links},
+    registry::AdmissionError,
     uplink::Uplink,
     wire::Greeting,
 };
@@ -304,7 +305,14 @@ impl Leaf {
         }
         let seed = invitation.secret.as_ref()?.seed.into();
         let version = env!("CARGO_PKG_VERSION").into();
-        Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far_end, bridge)? })
+        let removal = self.uplink.removal.map(Vec::from).unwrap_or_default();
+        Some(Greeting {
+            seed,
+            version,
+            removal,
+            is_diskless: !has_disk,
+            ..links.greeting(hub, far_end, bridge)?
+        })
     }
 
     /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed.
@@ -322,10 +330,18 @@ impl Leaf {
         let answer = answer?;
         let (_, invitation) = self.hub().filter(|(hub, _)| *hub == peer)?;
         let room = invitation.room.clone();
-        if !answer.refusal.is_empty() {
+        if let Ok(proof) = answer.removal.as_slice().try_into()
+            && self.uplink.removal.replace(proof) != Some(proof)
+        {
+            self.uplink.save();
+        }
+        let refusal = match self.uplink.removal {
+            Some(_) => AdmissionError::Removed.to_string(),
+            None => answer.refusal.replace(unprintable, " "),
+        };
+        if !refusal.is_empty() {
             self.set_obstacle(Some(format!(
-                "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",
-                answer.refusal.replace(unprintable, " ")
+                "the hub of '{room}' refuses this leaf, so queued lines stay here: {refusal}"
             )));
             return None;
         }

@@ -19,6 +19,7 @@ use super::{
     fault_kinds::FaultKinds,
     handover::{COMMANDS_PER_PROBE, Handover},
     limits,
+    numbering::Numbering,
     transit::Transit,
     wire::Frame,
 };
@@ -33,7 +34,7 @@ use crate::{
     },
     engine::{
         api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read, ReceivedCommands},
+        rooms::{Arrival, Bridge, BridgedMessage, Epoch, FarEnd, Progress, Read, Source},
     },
 };
 
@@ -63,6 +64,7 @@ pub(super) struct Link {
     output: Sender<Box<Frame>>,
     sending: SendState,
     receiving: ReceiveState,
+    numbering: Numbering,
 }
 
 /// The state of the sending direction.
@@ -89,9 +91,10 @@ struct SendState {
     /// The state of probing, if the far end is a leaf without a disk. A hub sends commands to such a leaf
     /// only after it has answered a probe, which shows that the link is alive.
     handover: Option<Handover>,
-    /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new
-    /// name.
-    rename_search_range: Option<Range<u64>>,
+    /// The offsets that are still to be searched for settings that a renamed leaf or a restored hub lacks.
+    setting_search_range: Option<Range<u64>>,
+    /// At a leaf: the epoch of the hub that gets those settings.
+    hub_epoch: Epoch,
     /// At a leaf: the faults that the hub knows of.
     reported_faults: FaultKinds,
     /// The encoded tags and jobs that this leaf has last reported to its hub.
@@ -138,8 +141,6 @@ struct ReceiveState {
     missed: Vec<u64>,
     /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
     gaps: u32,
-    /// At a leaf: the commands among all messages of its hub.
-    commands: Option<ReceivedCommands>,
 }
 
 /// A received message that waits for a round.
@@ -185,6 +186,7 @@ impl Link {
             output,
             sending: SendState { offset, ..SendState::default() },
             receiving: ReceiveState { log, ..ReceiveState::default() },
+            numbering: Numbering::default(),
         }
     }
 
@@ -205,10 +207,9 @@ impl Link {
             && self.receiving.staged_count == 0
     }
 
-    /// Sets the number of gaps, and the commands, that were received and stored on earlier links.
-    pub(super) fn set_stored(&mut self, gaps: u32, commands: Option<ReceivedCommands>) {
+    /// Sets the number of gaps that were received and stored on earlier links.
+    pub(super) fn set_stored_gaps(&mut self, gaps: u32) {
         self.receiving.gaps = gaps;
-        self.receiving.commands = commands;
     }
 
     /// Queues a gap of unknown size as the link's first message.
@@ -220,7 +221,14 @@ impl Link {
     /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped
     /// while the leaf had another name.
     pub(super) fn begin_with_new_name(&mut self) {
-        self.sending.rename_search_range = Some(0..self.sending.offset);
+        self.sending.setting_search_range = Some(0..self.sending.offset);
+    }
+
+    /// Makes a leaf's link start with the settings in its log of `length` messages, since the hub has a new
+    /// epoch.
+    pub(super) fn begin_with_settings(&mut self, hub_epoch: Epoch, length: u64) {
+        self.sending.setting_search_range = Some(0..length);
+        self.sending.hub_epoch = hub_epoch;
     }
 
     /// Makes the link probe the leaf before each batch of commands.
@@ -323,6 +331,13 @@ impl Link {
             }
             let written_at_ms = time_ms.saturating_sub(message.age_ms);
             self.receiving.cost += message.cost();
+            if !self.far_end.is_hub() {
+                let stored_before = |source| bridge.number_before(&self.far_end.room, source);
+                self.numbering.complete(&mut message, self.far_end.peer, &stored_before);
+            } else if let Some(Source { number, skipped, .. }) = &mut message.source {
+                // A command must not follow a later one of its run, so all earlier numbers are over.
+                *skipped = *number;
+            }
             let message = self.convert_for_room(message)?;
             self.receiving
                 .messages
@@ -366,7 +381,7 @@ impl Link {
             }
         }
         if message.lost.is_none() {
-            message.subject = self.far_end.subject_in_room(&message.subject)?;
+            message.subject = self.far_end.subject_in_room(&message)?;
             let fits = message.subject.len() + message.bytes.len() <= TEXT_BYTES;
             // Only a hub may send large payloads.
             let is_payload_allowed = message.large.is_empty() || self.far_end.is_hub();
@@ -383,7 +398,7 @@ impl Link {
     }
 
     /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
-    /// omits stale and repeated commands, and only acknowledges them.
+    /// omits stale commands, and only acknowledges them.
     pub(super) fn take_messages(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let receiving = &mut self.receiving;
         let (last_message, _) = &receiving.messages.last()?.arrival;
@@ -401,11 +416,6 @@ impl Link {
                     "a command for '{}' is dropped, since it has QoS 0 and is late",
                     message.subject
                 );
-            } else if self.far_end.is_hub()
-                && let Some(id) = message.command_id
-                && !receiving.commands.get_or_insert_default().insert(id)
-            {
-                logs::debug!("a command for '{}' is dropped, since it has come before", message.subject);
             } else {
                 messages.push((message, written_at_ms));
             }
@@ -417,7 +427,6 @@ impl Link {
                 mark,
                 missed: receiving.missed.clone(),
                 gaps: receiving.gaps,
-                commands: receiving.commands.clone(),
             },
         ))
     }
@@ -451,10 +460,11 @@ impl Link {
             // Nothing is outstanding, so the far end needs nothing from the part of the log that has been
             // read.
             bridge.record_stored_up_to(far_end, sending.offset);
-            if sending.rename_search_range.take_if(|offsets| offsets.is_empty()).is_some()
+            if sending.setting_search_range.take_if(|offsets| offsets.is_empty()).is_some()
                 && let Some(progress) = bridge.link_progress(far_end)
             {
                 progress.is_renamed = false;
+                progress.hub_epoch = sending.hub_epoch;
             }
         }
         // A leaf answers a probe, and a hub begins one.
@@ -525,7 +535,7 @@ impl Link {
 
     /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.
     fn fill_frame(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
-        let Link { far_end, sending, .. } = self;
+        let Link { far_end, sending, numbering, .. } = self;
         let mut cost: usize = sending.in_flight.iter().map(|message| message.cost as usize).sum();
         for _ in 0..READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
@@ -546,6 +556,11 @@ impl Link {
                     cost: message.cost() as u32,
                     is_queued_command: message.is_queued_command(),
                 });
+                if far_end.is_hub() {
+                    numbering.abridge(&mut message);
+                } else {
+                    bridge.vouch(&far_end.room, &mut message);
+                }
                 frame.messages.push(message);
             }
             // The window is full, or the next message waits for a commit or a probe.
@@ -554,14 +569,13 @@ impl Link {
             }
             sending.unsent = VecDeque::new();
             sending.read_at = bridge.steady();
-            if let Some(offsets) = sending.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty())
+            if let Some(offsets) = sending.setting_search_range.as_mut().filter(|offsets| !offsets.is_empty())
             {
-                match bridge.read_values_for_leaf_alone(far_end, offsets.clone(), &mut sending.unsent) {
+                match bridge.read_owed_settings(far_end, offsets.clone(), &mut sending.unsent) {
                     Read::ContinueAt(next) => offsets.start = next,
                     other => return other,
                 }
-                // The leaf's mark must not move back, or it would get the retained messages under `all/`
-                // again.
+                // The far end's mark must not move, or it would get other messages again, or miss them.
                 for message in &mut sending.unsent {
                     message.first_end = Some(mem::replace(&mut message.end, sending.offset));
                 }

@@ -218,6 +218,7 @@ impl Links {
             name: far_end.name.clone(),
             missed: bridge.link_progress(far_end)?.missed.clone(),
             clock_ms: (!far_end.is_hub()).then(|| bridge.steady()),
+            epoch: if far_end.is_hub() { 0 } else { bridge.ledger(&far_end.room)?.epoch() },
             ..Greeting::default()
         };
         (!self.round_senders.contains(peer)).then_some(greeting)
@@ -237,8 +238,7 @@ impl Links {
             progress.set_hub(author_of(&peer));
         }
         progress.on_linked(greeting.stored(), greeting.stored_gaps, log);
-        let LinkProgress { is_renamed, stored_gaps, .. } = *progress;
-        let received_commands = progress.received_commands.clone();
+        let LinkProgress { is_renamed, stored_gaps, hub_epoch, .. } = *progress;
         // The log ID 0 means that there is no mark yet.
         if progress.received().log == 0 {
             progress.set_received(Mark { log: greeting.log, offset: 0 });
@@ -257,7 +257,7 @@ impl Links {
         let mut offset = bridge.resume_offset(&far_end, greeting.stored())?;
         let room = far_end.room.clone();
         bridge.record_stored_up_to(&far_end, offset);
-        // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
+        // The leaf's mark may be beyond settings that it lacks, so it is offered all of them again.
         if gap.is_some() && !far_end.is_hub() {
             offset = 0;
             bridge.record_stored_up_to(&far_end, offset);
@@ -270,7 +270,7 @@ impl Links {
         // If the far end has stored messages that this node sent since it last started, an earlier link was
         // already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
-        link.set_stored(stored_gaps, received_commands);
+        link.set_stored_gaps(stored_gaps);
         if begins_with_gap {
             link.begin_with_gap();
         }
@@ -279,6 +279,10 @@ impl Links {
         }
         if is_renamed {
             link.begin_with_new_name();
+        }
+        // A hub of 0.7 has no epoch, and accepts no settings.
+        if link.far_end.is_hub() && ![0, hub_epoch].contains(&greeting.epoch) {
+            link.begin_with_settings(greeting.epoch, bridge.ledger(&room)?.counts.length);
         }
         link.begin_with_missed(missed, resendable);
         self.leaf_faults.remove(&peer);
@@ -477,6 +481,10 @@ impl Links {
         let mut pause = limits::ROUND_INTERVAL;
         for peer in std::mem::take(&mut self.round_queue) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
+            if !bridge.can_sift(&link.far_end) {
+                self.round_queue.push_back(peer);
+                continue;
+            }
             // Only a hub limits the rate.
             let rate_limited_bytes = if link.far_end.is_hub() { 0 } else { link.waiting_cost() as u32 };
             let Some(bucket) =
@@ -493,13 +501,15 @@ impl Links {
             }
             cost += link.waiting_cost();
             let Some((mut sender_messages, mark)) = link.take_messages(bridge.steady()) else { continue };
-            // All messages were stale. If a later link delivers them again, they are dropped again.
+            rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
+            bridge.sift(&link.far_end, &mut sender_messages, &messages);
+            // No commit is needed. If a later link delivers the messages again, they are dropped again.
             if sender_messages.is_empty() {
+                bridge.pass(&link.far_end.room, mark);
                 link.on_stored(now);
                 self.ready.insert(peer);
                 continue;
             }
-            rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
             if !link.far_end.is_hub() {
                 limit_retained(&mut sender_messages, &link.far_end, &mut retained_cost, bridge, &self.faults);
             }
@@ -556,7 +566,8 @@ fn limit_retained(
     let mut retained = None;
     let mut unretained_count: u32 = 0;
     // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
-    for (message, _) in messages.iter_mut().filter(|(message, _)| message.is_retained) {
+    for (message, _) in messages.iter_mut().filter(|(message, _)| message.is_retained && message.is_reading())
+    {
         let retained = retained.get_or_insert_with(|| bridge.retained_value_sizes(far_end));
         let subject = message.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if message.bytes.is_empty() { 0 } else { message.bytes.len() + message.properties.len() };

@@ -5,6 +5,7 @@
 //! invitation warren:plant?p&a=...
 //! name cellar          once the hub has accepted the name
 //! history on           the leaf has run with a history on disk
+//! removal dGhlIHBy...  the hub's proof that it has removed the leaf
 //! former 3fa2c01b      the ID of an invitation that the leaf has replaced
 //! address /ip4/...     an address that the hub has announced, the latest first
 //! ```
@@ -13,9 +14,10 @@ use std::path::Path;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::limits;
+use super::{hub::REMOVAL_BYTES, limits};
 use crate::{
     base::{
+        base64,
         faults::FaultList,
         model::{Invitation, Nick, invitation::terms::InvitationId},
         store::StateFile,
@@ -47,6 +49,8 @@ pub(crate) struct Uplink {
     /// for a single shell command, it does not contact the hub. It would acknowledge the hub's messages and
     /// then forget them.
     pub(super) has_history: bool,
+    /// The hub's proof that it has removed this leaf.
+    pub(super) removal: Option<[u8; REMOVAL_BYTES]>,
     /// The invitations that this leaf has replaced. An outdated configuration must not move it back to them.
     former: Vec<InvitationId>,
     /// Addresses that the hub has announced, and that the invitation lacks.
@@ -80,6 +84,7 @@ impl Uplink {
             }
             ("name", name) => self.name = Some(name.parse().ok()?),
             ("history", "on") => self.has_history = true,
+            ("removal", proof) => self.removal = Some(base64::decode_url(proof)?.try_into().ok()?),
             ("former", id) => self.former.push(InvitationId::parse(id)?),
             ("address", addr) => self.announced.push(addr.parse().ok()?),
             _ => return None,
@@ -93,6 +98,7 @@ impl Uplink {
         text.extend(self.hub.iter().map(|(_, invitation)| format!("invitation {invitation}\n")));
         text.extend(self.name.iter().map(|name| format!("name {name}\n")));
         text.extend(self.has_history.then_some("history on\n"));
+        text.extend(self.removal.map(|proof| format!("removal {}\n", base64::encode_url(&proof))));
         text.extend(self.former.iter().map(|id| format!("former {id}\n")));
         text.extend(self.announced.iter().map(|addr| format!("address {addr}\n")));
         text
@@ -143,6 +149,7 @@ impl Uplink {
             self.former.splice(..0, id_of(&old));
             if old_hub != hub {
                 self.name = None;
+                self.removal = None;
                 self.announced.clear();
             }
         }

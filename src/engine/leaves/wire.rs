@@ -6,7 +6,10 @@
 
 use libp2p::StreamProtocol;
 
-use crate::{base::model::cursor::Mark, engine::rooms::BridgedMessage};
+use crate::{
+    base::model::cursor::Mark,
+    engine::rooms::{BridgedMessage, Epoch},
+};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 
@@ -57,6 +60,13 @@ pub(crate) struct Greeting {
     /// The number of the receiver's gaps that the sender has stored.
     #[prost(uint32, tag = "14")]
     pub(super) stored_gaps: u32,
+    /// The hub's epoch. A leaf returns its settings whenever that has changed.
+    #[prost(fixed32, tag = "15")]
+    pub(super) epoch: Epoch,
+    /// The hub's proof that it has removed the leaf. It comes with the refusal, and the leaf presents it at each
+    /// later call, since the hub may have been restored.
+    #[prost(bytes = "vec", tag = "16")]
+    pub(super) removal: Vec<u8>,
 }
 
 /// A batch of messages for the other end's room, with an acknowledgement and other state of the link.

@@ -36,6 +36,7 @@
 //!   uint64  backlog = 26; // likewise: the author's messages that no other member is known to have
 //!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `engine/pulse.rs`
 //!   optional bytes profile = 28; // for kind 3 in a private room: tags and jobs, see `model/profile.rs`
+//!   bytes   provenance = 31; // for kind 5 from a hub or a leaf: see `provenance.rs`
 //! }
 //! ```
 //!
@@ -214,7 +215,9 @@ impl Batch {
                 id,
                 links: header.decode_links(),
                 taken_ms: header.decode_taken(),
+                ids: None,
             }));
+            batch.provenance = header.provenance.into();
         }
         batch
     }
@@ -316,6 +319,8 @@ struct Content {
     offline_after: u32,
     #[prost(bytes = "vec", optional, tag = "28")]
     profile: Option<Vec<u8>>,
+    #[prost(bytes = "vec", tag = "31")]
+    provenance: Vec<u8>,
 }
 
 // The values of the field `kind`. `marks.rs` has two more.
@@ -399,6 +404,7 @@ pub(crate) fn seal_with_header(
         links: header.links.clone(),
         pause: header.pause,
         taken: header.taken.clone(),
+        provenance: header.provenance.clone(),
         release: header.release.clone(),
         backlog: header.backlog,
         offline_after: header.offline_after.map_or(0, |time| time.seconds().into()),

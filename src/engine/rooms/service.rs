@@ -32,6 +32,7 @@ mod publisher;
 mod readers;
 mod recovered;
 mod recovery;
+mod repeats;
 mod retaining;
 mod room_log;
 mod search;

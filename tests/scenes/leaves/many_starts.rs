@@ -128,7 +128,7 @@ fn a_leaf_learns_of_its_hubs_restore_after_many_further_runs() {
         restart_often(world, hub, "log", MANY_RUNS);
         send(world, hub, "to/buoy/do", "end");
         world.set_isolated(leaf.machine, false);
-        assert_eq!(read_until(world, &follower, "end"), ["60", "5", "GAP", "60", "end"]);
+        assert_eq!(read_until(world, &follower, "end"), ["60", "5", "GAP", "end"]);
     });
 }
 

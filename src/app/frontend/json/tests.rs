@@ -125,6 +125,7 @@ fn events_are_one_line_whatever_is_in_them() {
     let event = Event::Message(Message {
         links: None,
         taken_ms: None,
+        ids: None,
         room: "lobby".parse().expect("valid"),
         author: None,
         nick: None,

@@ -102,6 +102,7 @@ fn message(data: Data, author: u8, now: Uptime) -> Message {
         id: [0; 32],
         links: None,
         taken_ms: None,
+        ids: None,
     }
 }
 

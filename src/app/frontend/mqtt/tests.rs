@@ -86,6 +86,7 @@ fn envelope(content: Content, time_ms: u64) -> Message {
         id: [0; 32],
         links: None,
         taken_ms: None,
+        ids: None,
     }
 }
 

@@ -247,6 +247,7 @@ mod tests {
             id: [number; 32],
             links: None,
             taken_ms: None,
+            ids: None,
         };
         let mut missed: Vec<_> = (1..=30).map(line).collect();
         let corrects = Some(MessageRef { id: [0; 32], time_ms: 0 });
@@ -280,6 +281,7 @@ mod tests {
             id: [0; 32],
             links: None,
             taken_ms: None,
+            ids: None,
         };
         let bus = EventBus::default();
         let (node, _inbox) = Handle::new(bus.clone());

@@ -54,6 +54,9 @@ impl RoomServices {
                 contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx)
             });
         }
+        while let Some(leaf) = self.leaves.get_mut().and_then(|leaves| leaves.hub.take_recalled_removal()) {
+            self.revoke_access(&[leaf], node);
+        }
         let Some(leaves) = self.leaves.get() else { return };
         let rooms = self.rooms.membership().room_names();
         let absent_hub = leaves.leaf.hub().filter(|(_, invitation)| !rooms.contains(&invitation.room));

@@ -42,6 +42,8 @@ pub(crate) struct Header {
     /// When each message was first published, as varints, if the messages were passed between a leaf and its
     /// hub.
     pub(crate) taken: Vec<u8>,
+    /// Where such messages come from, as `provenance.rs` encodes it.
+    pub(crate) provenance: Vec<u8>,
     /// The author's version of warren, or `page` for a member page. Only announcements in private rooms have
     /// this field and the next.
     pub(crate) release: String,
@@ -80,6 +82,7 @@ impl Header {
             run_age: content.run_age,
             pause: content.pause,
             taken: take(&mut content.taken),
+            provenance: take(&mut content.provenance),
             release: take(&mut content.release),
             backlog: content.backlog,
             offline_after: OfflineAfter::new(content.offline_after.into()),

@@ -12,7 +12,7 @@
 mod late_commands;
 pub(crate) mod link_progress;
 pub(crate) mod prefixes;
-pub(crate) mod received_commands;
+pub(crate) mod sources;
 mod stored;
 #[cfg(test)]
 mod tests;

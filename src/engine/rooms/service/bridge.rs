@@ -5,8 +5,10 @@
 //! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has acknowledged this
 //! node's log, and where its first waiting command is. When a link opens, the far end sends its mark, the ID
 //! of this node's log and the offset up to which it has the messages. This node continues from there, and
-//! sends a gap if some may be lost.
+//! sends a gap if some may be lost. After a restore, the marks can make messages cross again, which the
+//! receiver [drops](inbound).
 
+mod inbound;
 mod index;
 mod outbound;
 mod prefixes;
@@ -19,7 +21,7 @@ pub(super) use self::outbound::Outbound;
 pub(crate) use self::outbound::Read;
 pub(crate) use super::bridged_message::BridgedMessage;
 use super::{
-    sending::{Arrival, Outcome, Progress, Sending},
+    sending::{Arrival, Outcome, Progress, Sending, swap_marks},
     shared::Shared,
 };
 use crate::{
@@ -108,8 +110,9 @@ impl FarEnd {
     }
 
     /// Returns the subject under which a received message is published, if the far end may send it.
-    pub(crate) fn subject_in_room(&self, on_wire: &str) -> Option<String> {
-        if self.is_hub() {
+    pub(crate) fn subject_in_room(&self, message: &BridgedMessage) -> Option<String> {
+        let on_wire = message.subject.as_str();
+        if self.is_hub() || message.voucher.is_some() {
             self.is_for_leaf(on_wire).then(|| on_wire.into())
         } else {
             leaf::scope(on_wire).is_empty().then(|| [&self.name, on_wire].concat())
@@ -217,6 +220,7 @@ impl Bridge<'_> {
             }
             self.schedule_commit(room);
         }
+        self.import_commands(far);
         self.link_progress(far)
     }
 
@@ -308,7 +312,11 @@ impl Bridge<'_> {
         messages: &mut VecDeque<BridgedMessage>,
     ) -> Read {
         let end = self.sendable_end(&far.room, far.is_hub());
-        if offset < end { self.outbound.read(far, offset..end, messages, self.shared) } else { Read::End }
+        match self.outbound.index_shed_values(&far.room, self.shared) {
+            Some(wait) => wait,
+            None if offset < end => self.outbound.read(far, offset..end, messages, self.shared),
+            None => Read::End,
+        }
     }
 
     /// Returns the offset after the next `count` commands for a leaf, or after all commands that may be sent
@@ -325,15 +333,26 @@ impl Bridge<'_> {
         offset
     }
 
-    /// Adds to `messages` the first retained values within `offsets` that are for this leaf alone.
-    pub(crate) fn read_values_for_leaf_alone(
+    /// Adds to `messages` the first settings within `offsets` that a far end may lack although it has passed
+    /// them. A renamed leaf lacks those for its new name, and a restored hub those that it has sent to this leaf.
+    pub(crate) fn read_owed_settings(
         &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
         messages: &mut VecDeque<BridgedMessage>,
     ) -> Read {
-        let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
-        self.outbound.read_retained(&own, offsets, messages, self.shared)
+        if !far.is_hub() {
+            let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
+            return self.outbound.read_retained(&own, offsets, messages, self.shared);
+        }
+        let this_leaf = FarEnd::leaf(far.room.clone(), 0, &far.name);
+        let read = self.outbound.read_retained(&this_leaf, offsets, messages, self.shared);
+        let hub = self.link_progress(far).map(|progress| progress.hub);
+        // A leaf sends no large payloads.
+        messages.retain(|message| {
+            message.voucher.as_ref().map(|voucher| voucher.hub) == hub && message.large.is_empty()
+        });
+        read
     }
 
     /// Returns the retained large payloads that a leaf lacks, and that have at most `max_bytes` bytes.
@@ -419,6 +438,11 @@ impl Bridge<'_> {
     /// [`Self::take_outcome`] returns the result.
     pub(crate) fn stage(&mut self, room: &Room, messages: &[Arrival], marks: Vec<Progress>) {
         self.sending.stage(room, messages, marks, self.shared);
+    }
+
+    /// Moves a sender's mark past messages that were all dropped. The next commit stores it.
+    pub(crate) fn pass(&mut self, room: &Room, mark: Progress) {
+        swap_marks(room, &mut [mark], self.shared);
     }
 
     /// Takes the result of the latest `Self::stage`, once there is one.

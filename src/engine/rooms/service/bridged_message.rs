@@ -4,7 +4,10 @@
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
-    engine::rooms::{history::ledger::received_commands::CommandId, series::Value},
+    engine::rooms::{
+        provenance::{Source, Voucher},
+        series::Value,
+    },
 };
 
 /// Bytes that a message costs besides its subject and payload: about what it takes in memory.
@@ -49,9 +52,16 @@ pub(crate) struct BridgedMessage {
     /// position.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
-    /// Lets a leaf recognise a queued command that a restored hub sends again.
+    /// The identity of a command or a reading, by which the receiver recognises a repeat. A leaf leaves out
+    /// those that the hub can infer: see `leaves/numbering.rs`.
     #[prost(message, optional, tag = "11")]
-    pub(crate) command_id: Option<CommandId>,
+    pub(crate) source: Option<Source>,
+    /// Set for a setting, also when a leaf returns it to its hub. The subject is then complete.
+    #[prost(message, optional, tag = "12")]
+    pub(crate) voucher: Option<Voucher>,
+    /// Whether a leaf has since retained a later reading under the same subject.
+    #[prost(bool, tag = "13")]
+    pub(crate) is_replaced: bool,
 }
 
 impl BridgedMessage {
@@ -84,6 +94,11 @@ impl BridgedMessage {
             properties: &self.properties,
             bytes: &self.bytes,
         }
+    }
+
+    /// Whether a message from a leaf is one that the leaf has published, and not a gap or a returned setting.
+    pub(crate) fn is_reading(&self) -> bool {
+        self.lost.is_none() && self.voucher.is_none()
     }
 
     /// Whether the message has QoS 0 and is not retained. Such a command must not be carried out late.

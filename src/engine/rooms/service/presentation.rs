@@ -1,7 +1,7 @@
-//! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
-//! of muted peers. The readers, the listings of the history and the searches all use it.
+//! Turns stored messages into what frontends show: with current names, with quotes, and without repeats and
+//! the messages of muted peers. The readers, the listings of the history and the searches all use it.
 
-use super::{privacy::decode_batch, shared::Shared};
+use super::{privacy::decode_batch, repeats, shared::Shared};
 use crate::{
     base::{
         features,
@@ -27,9 +27,21 @@ pub(super) fn presented_batch(room: &Room, entry: &Entry, origin: Origin, shared
     Some(batch)
 }
 
+/// Decodes and presents the current retained value of a subject, even if it repeats an earlier message.
+pub(super) fn presented_value(room: &Room, entry: &Entry, shared: &Shared) -> Option<Batch> {
+    let mut batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
+    present_with_repeats(room, &mut batch, shared);
+    Some(batch)
+}
+
 /// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message, and
-/// that of a removed device its message.
+/// that of a removed device its message. Messages that the log has twice stay only in their first batch.
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
+    present_with_repeats(room, batch, shared);
+    repeats::hide(room, batch, shared);
+}
+
+fn present_with_repeats(room: &Room, batch: &mut Batch, shared: &Shared) {
     batch.nick = shared.membership.names().shown_in(room, &batch.author, batch.nick.take());
     if shared.membership.moderation().is_muted(&batch.author)
         || shared.membership.is_from_shut_out(batch)
@@ -54,6 +66,7 @@ pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
             unmark_if_superseded(message, batch.time, shared);
         }
     }
+    repeats::identify(batch);
 }
 
 /// Whether this hub has published a message for its leaves, and all of those leaves are muted.
@@ -86,7 +99,11 @@ pub(super) fn messages_of(
     shared: &Shared,
 ) -> Vec<Message> {
     let mut messages = Vec::new();
-    let Some(batch) = presented_batch(room, entry, Origin::Earlier, shared) else { return messages };
+    let batch = match wanted {
+        Earlier::Retained(_) => presented_value(room, entry, shared),
+        _ => presented_batch(room, entry, Origin::Earlier, shared),
+    };
+    let Some(batch) = batch else { return messages };
     let Some(message) = batch.message.filter(|message| message.corrects().is_none()) else { return messages };
     if has_attachments && message.content.attachment().is_some() {
         messages.push(*message);

@@ -101,6 +101,10 @@ pub(super) struct Target<'a> {
     pub(super) version_to_exceed: Version,
     /// When the messages were first published, if they have crossed between a leaf and its hub.
     pub(super) taken_ms: Vec<u64>,
+    /// The encoded provenance of such messages.
+    pub(super) provenance: Vec<u8>,
+    /// The version of such a message, if it is retained and was not written just now.
+    pub(super) version: Option<Version>,
     /// The number of this node's messages that no other member is known to have.
     pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
@@ -275,6 +279,10 @@ impl Publisher {
         }
     }
 
+    pub(super) fn key(&self) -> &Keypair {
+        &self.key
+    }
+
     pub(super) fn set_card(&mut self, card: Vec<u8>) {
         self.card = card;
     }
@@ -445,6 +453,7 @@ impl Publisher {
         let is_broker = membership.broker_room() == Some(room);
         let mut header = Header { is_broker, place: run.place, ..clock_header };
         write_varints(&mut header.taken, taken_ms);
+        header.provenance.clone_from(&target.provenance);
         // An announcement (`Here`) also reports on this node. A retained value, for which `retained` returns
         // the hash of its subject instead of 0, gets a version.
         if matches!(body, Body::Here(..)) {
@@ -456,7 +465,7 @@ impl Publisher {
                 header.profile = membership.encode_profile(room);
             }
         } else if body.retained() != 0 {
-            header.version = version_to_exceed.next(header.shown_time(time));
+            header.version = target.version.unwrap_or(version_to_exceed.next(header.shown_time(time)));
         }
         let run_age = Duration::from_millis(age(run.began, *steady));
         // The run's ID is the timestamp of its beginning, so a receiver can compute the run's age from the

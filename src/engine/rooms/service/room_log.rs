@@ -287,6 +287,7 @@ impl RoomLog {
             id,
             links: None,
             taken_ms: None,
+            ids: None,
         };
         let said = Dating { at: clocks.steady(), is_exact: true, is_shown_time_trusted: true };
         let head = Batch::head(author, None, time, SequenceNumber::default());

@@ -18,9 +18,9 @@ use async_channel::Sender;
 use libp2p::identity::Keypair;
 use smol::future;
 
-pub(super) use self::dispatch::NO_CLIENT;
 use self::staging::Staging;
 pub(crate) use self::staging::{Arrival, Outcome, Progress};
+pub(super) use self::{dispatch::NO_CLIENT, staging::swap_marks};
 use super::{
     Context,
     publisher::{OpenBatch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
@@ -450,6 +450,8 @@ impl Sending {
             endings: &mut self.endings,
             version_to_exceed: self.version_lookups.version_to_exceed(room),
             taken_ms: Vec::new(),
+            provenance: Vec::new(),
+            version: None,
             backlog: log.logged(room).map_or(0, |state| state.order.ledger.queued),
             steady: clocks.steady(),
             now: clocks.now(),

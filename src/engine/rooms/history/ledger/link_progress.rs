@@ -7,7 +7,7 @@
 //! `engine/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
 //! together with the messages.
 
-use super::{late_commands::LateCommands, prefixes::UsedPrefixes, received_commands::ReceivedCommands};
+use super::{Ledger, late_commands::LateCommands, prefixes::UsedPrefixes, sources::Sources};
 use crate::{
     base::{
         hash::sha256,
@@ -16,10 +16,13 @@ use crate::{
             leaf,
         },
     },
-    engine::rooms::history::mask::Mask,
+    engine::rooms::{
+        history::mask::Mask,
+        provenance::{Epoch, Source},
+    },
 };
 
-/// The link state of one room, at a hub or at a leaf.
+/// The link state of one room, at a hub or at a leaf. Other members use only `sources`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LeafLinkStates {
     /// The state for each leaf, or for the hub, sorted by peer.
@@ -44,6 +47,9 @@ pub(crate) struct LeafLinkStates {
     /// were any.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
+    /// The messages that have crossed a link, and reached this node.
+    #[prost(message, required, tag = "7")]
+    pub(crate) sources: Sources,
 }
 
 /// The progress of the link to one leaf, or to the hub.
@@ -120,9 +126,19 @@ pub(crate) struct LinkProgress {
     /// The form in which a private room stores `scope`.
     #[prost(fixed64, optional, tag = "22")]
     masked_scope: Option<u64>,
-    /// At a leaf that has received a command.
+    /// At a leaf, until it is imported into [`LeafLinkStates::sources`].
     #[prost(message, optional, tag = "23")]
-    pub(crate) received_commands: Option<ReceivedCommands>,
+    pub(crate) commands_of_0_7: Option<LatestCommands>,
+    /// At a leaf: the latest epoch of its hub in which the hub is known to have all settings of the leaf.
+    #[prost(fixed32, tag = "24")]
+    pub(crate) hub_epoch: Epoch,
+}
+
+/// The latest command of each run, as a leaf of 0.7 has stored it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LatestCommands {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) latest: Vec<Source>,
 }
 
 /// A gap that was sent, but is not confirmed yet. A gap takes no offset, so a mark cannot show whether the
@@ -135,6 +151,15 @@ struct ReportedGap {
     /// The value that [`LinkProgress::cut_run`] gets once the gap is confirmed.
     #[prost(uint64, tag = "2")]
     cut_run: u64,
+}
+
+impl Ledger {
+    /// Returns this node's epoch in the room. It changes with each new history, restore and loss of commits.
+    pub(crate) fn epoch(&self) -> Epoch {
+        let parts = [self.id >> 32, self.leaf_links.cut_run, self.leaf_links.restore_run];
+        let hash = sha256(parts.map(u64::to_be_bytes).as_flattened());
+        hash.first_chunk().map_or(0, |bytes| Epoch::from_be_bytes(*bytes)).max(1)
+    }
 }
 
 impl LeafLinkStates {

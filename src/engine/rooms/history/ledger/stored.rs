@@ -200,6 +200,7 @@ impl Ledger {
         if let Some(late) = &mut self.leaf_links.late {
             late.on_timely();
         }
+        self.leaf_links.sources.append(&later.leaf_links.sources);
         self.leaf_links.note_cuts(later.leaf_links.cut_run, later.leaf_links.restore_run);
         if let Some(prefixes) = &mut self.leaf_links.prefixes {
             prefixes.require_search(length..self.counts.length);

@@ -10,9 +10,15 @@ use std::{
     time::Duration,
 };
 
-use crate::base::model::{
-    dating::{Steady, millis},
-    leaf,
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{
+            dating::{Steady, millis},
+            leaf,
+        },
+    },
+    engine::rooms::provenance::Voucher,
 };
 
 /// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that
@@ -47,6 +53,8 @@ pub(super) struct Index {
     /// The scope, offset and subject of each retained value that this node sends. A later value may have
     /// replaced it.
     outgoing: BTreeSet<(Scope, Offset, SubjectHash)>,
+    /// At a leaf: the voucher of each setting, whose envelope may be only on the disk.
+    pub(super) vouchers: FlatMap<SubjectHash, Voucher>,
     /// The retained values that have yet to be indexed, because they were shed when the index was built.
     pub(super) unindexed: Vec<SubjectHash>,
     /// The number of entries in `value_sizes` and `outgoing` after they were last pruned.
@@ -115,6 +123,7 @@ impl Index {
         if self.value_sizes.len() + self.outgoing.len() > 2 * self.size_after_pruning {
             self.value_sizes.retain(|(_, subject), _| offset_of(*subject).is_some());
             self.outgoing.retain(|(_, offset, subject)| offset_of(*subject).flatten() == Some(*offset));
+            self.vouchers.retain(|subject, _| offset_of(*subject).is_some());
             self.size_after_pruning = self.value_sizes.len() + self.outgoing.len();
         }
     }

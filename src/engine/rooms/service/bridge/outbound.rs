@@ -14,7 +14,6 @@ use super::{BridgedMessage, FarEnd, index::Index, prefixes::PrefixTracker};
 use crate::{
     base::{
         flat::FlatMap,
-        hash::sha256,
         model::{
             Room, Timestamp,
             batch::{Appended, Batch, Origin},
@@ -28,12 +27,12 @@ use crate::{
             ledger::{
                 Ledger,
                 link_progress::{LinkProgress, scope_hash},
-                received_commands::CommandId,
             },
             limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::Query,
         },
-        service::{privacy::decode_batch, shared::Shared},
+        provenance::{Provenance, Source, Voucher},
+        service::{privacy::decode_batch, repeats, shared::Shared},
     },
 };
 
@@ -96,6 +95,16 @@ impl Outbound {
         Some(index)
     }
 
+    /// Whether the index has all retained values of a room, including those that had to be read from the disk.
+    pub(super) fn has_indexed_values(&self, room: &Room) -> bool {
+        self.indexes.get(room).is_none_or(|index| index.unindexed.is_empty())
+    }
+
+    /// Returns the voucher of this leaf's setting with a subject's hash.
+    pub(super) fn voucher(&self, room: &Room, subject: u64) -> Option<&Voucher> {
+        self.indexes.get(room)?.vouchers.get(&subject)
+    }
+
     pub(crate) fn on_left(&mut self, room: &Room) {
         self.indexes.remove(room);
     }
@@ -106,6 +115,7 @@ impl Outbound {
         let batch = &appended.batch;
         let lost = appended.lost_offsets();
         let offset = appended.offset.unwrap_or(end);
+        repeats::record(room, batch, shared);
         self.prefixes.on_appended(room, batch, shared);
         let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
         add_value(index, room, batch, shared);
@@ -174,9 +184,6 @@ impl Outbound {
         messages: &mut VecDeque<BridgedMessage>,
         shared: &Shared,
     ) -> Read {
-        if let Some(wait) = self.index_shed_values(&far.room, shared) {
-            return wait;
-        }
         let offset = offsets.start;
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
@@ -325,7 +332,7 @@ impl Outbound {
 
     /// Indexes the shed values that the disk has returned. If others remain, returns how the step has to end,
     /// since it could skip them.
-    fn index_shed_values(&mut self, room: &Room, shared: &Shared) -> Option<Read> {
+    pub(super) fn index_shed_values(&mut self, room: &Room, shared: &Shared) -> Option<Read> {
         let index = self.indexes.get_mut(room)?;
         let history = shared.log.history();
         while let Some(subject) = index.unindexed.last() {
@@ -420,8 +427,13 @@ fn add_value(index: &mut Index, room: &Room, batch: &Batch, shared: &Shared) {
 
     let is_leaf =
         shared.log.leaf_links(room).is_some_and(|leaf_links| leaf_links.get(LinkProgress::HUB).is_some());
-    // A hub sends the subjects that are addressed to leaves, and a leaf sends all others.
-    let is_outgoing = leaf::is_downward(data.subject.as_str()) != is_leaf;
+    match Provenance::of(batch).and_then(|provenance| provenance.voucher) {
+        Some(voucher) if is_leaf => index.vouchers.insert(subject, voucher),
+        _ => _ = index.vouchers.remove(&subject),
+    }
+    // A hub sends the subjects that are addressed to leaves. A leaf sends all others, and may have to return
+    // its settings.
+    let is_outgoing = is_leaf || leaf::is_downward(data.subject.as_str());
     if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
         index.add_outgoing_value(scope, offset, subject);
     }
@@ -482,30 +494,34 @@ fn note_delay(index: &mut Index, room: &Room, batch: &Batch, offset: u64, shared
 fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessage> {
     let mut messages = Vec::new();
     let first = entry.offsets().start;
-    let message = decode(&far.room, entry, shared)
-        .filter(|batch| !shared.membership.is_from_shut_out(batch))
-        .and_then(|batch| batch.message)
-        .filter(|message| !message.content.is_chat());
-    let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return messages };
-    // `winner` is the offset of the subject's current value, if that is another one. Skip this value if it
-    // comes after the winner, since the far end must end up with the winner. Skip a large one in any case,
-    // since its payload may be gone.
-    if data.is_retained
-        && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
-        && (winner <= first || data.is_large())
-    {
+    let batch = decode(&far.room, entry, shared).filter(|batch| !shared.membership.is_from_shut_out(batch));
+    let Some(batch) = batch else { return messages };
+    let message = batch.message.as_ref().filter(|message| !message.content.is_chat());
+    let Some(data) = message.and_then(|message| message.content.data()) else { return messages };
+    // The offset of the subject's current value, if that is another one.
+    let winner = if data.is_retained {
+        shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
+    } else {
+        None
+    };
+    // Skip this value if it comes after the winner, since the far end must end up with the winner. Skip a large
+    // one in any case, since its payload may be gone.
+    if winner.is_some_and(|winner| winner <= first || data.is_large()) {
         return messages;
     }
-    for (end, value) in (first + 1..).zip(data.values()) {
+    for (index, value) in (0u32..).zip(data.values()) {
         if let Some(subject) = far.subject_on_wire(value.subject) {
             let mut message = BridgedMessage {
                 subject: subject.into(),
-                end,
+                end: first + u64::from(index) + 1,
                 age_ms: age_ms(entry, shared),
                 ..BridgedMessage::from_value(value, data)
             };
-            if !far.is_hub() && message.is_queued_command() {
-                message.command_id = command_id(entry, (end - first - 1) as u32);
+            if data.is_retained && !far.is_hub() {
+                message.voucher = voucher_of(&far.room, entry, &batch, shared);
+            } else {
+                message.source = source_of(&far.room, entry, index, shared);
+                message.is_replaced = winner.is_some();
             }
             messages.push(message);
         }
@@ -513,12 +529,24 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
     messages
 }
 
-/// Returns the ID of the message at `index` within an entry, if its author numbers its messages.
-fn command_id(entry: &Entry, index: u32) -> Option<CommandId> {
+/// Returns the source of the message at `index` within an entry, if its author numbers its messages.
+fn source_of(room: &Room, entry: &Entry, index: u32, shared: &Shared) -> Option<Source> {
     let (author, run) = entry.run();
-    let hash = sha256([author.to_be_bytes(), run.to_be_bytes()].as_flattened());
     let number = entry.place.after(index).number;
-    (run != 0).then_some(CommandId { run: u64::from_be_bytes(*hash.first_chunk()?), number })
+    // A leaf without a disk or a clock could begin two runs at the same time after their boots. The ID of its
+    // log tells them apart.
+    let boot = if shared.log.has_disk() { 0 } else { shared.log.ledger_id(room)? };
+    (run != 0).then(|| Source { run, number, skipped: 0 }.bound_to(author ^ boot))
+}
+
+/// Returns the voucher that a leaf has stored with a setting, or the one that a hub has yet to complete.
+fn voucher_of(room: &Room, entry: &Entry, batch: &Batch, shared: &Shared) -> Option<Voucher> {
+    if shared.membership.leaf(room).is_some() {
+        return Provenance::of(batch)?.voucher;
+    }
+    // A version that an envelope states is even.
+    let version = entry.version.unless_void(shared.clocks.time()).0 & !1;
+    Some(Voucher { version, ..Voucher::default() })
 }
 
 /// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that

@@ -26,7 +26,7 @@ use crate::{
             },
             service::{
                 Rooms,
-                presentation::presented_batch,
+                presentation::presented_value,
                 privacy::decode_batch,
                 shared::Shared,
                 tasks::{self, Task},
@@ -237,7 +237,7 @@ fn continue_walk(
                 return Step { walk, query, unreadable_count };
             };
             unreadable_count += u32::from(entry.is_shed());
-            if let Some(mut batch) = presented_batch(room, &entry, Origin::Earlier, shared) {
+            if let Some(mut batch) = presented_value(room, &entry, shared) {
                 if let Some(Content::Data(data)) = batch.message.as_mut().map(|message| &mut message.content)
                 {
                     data.is_retained = true;

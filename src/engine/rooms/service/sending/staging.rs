@@ -10,6 +10,7 @@
 //! The ledger's `leaf_links` hold the marks and the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
+use libp2p::identity::Keypair;
 
 use super::{NO_CLIENT, Sending};
 use crate::{
@@ -24,8 +25,9 @@ use crate::{
         api::{Answer, Refusal},
         rooms::{
             envelope::Body,
-            history::{ledger::received_commands::ReceivedCommands, version::Version},
+            history::version::Version,
             limits,
+            provenance::Provenance,
             series::BATCH,
             service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
         },
@@ -40,8 +42,11 @@ const BRIDGED_BATCH_BYTES: usize = 3600;
 /// envelope's content for the batch's own subject and `series` field.
 const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
 
-/// Bytes that an envelope needs for the time at which one of its messages was first published.
-const PUBLISH_TIME_BYTES: usize = 6;
+/// Bytes that an envelope needs for the source of one message, and for the time at which it was first published.
+const PROVENANCE_BYTES: usize = 9;
+
+/// Further bytes for a source whose run is not that of the message before.
+const RUN_BYTES: usize = 12;
 
 /// A received message under its subject in the room, and when it was written, in milliseconds since 1970.
 pub(crate) type Arrival = (BridgedMessage, u64);
@@ -54,7 +59,6 @@ pub(crate) struct Progress {
     pub(crate) missed: Vec<u64>,
     /// The number of gaps that this node has stored from the sender.
     pub(crate) gaps: u32,
-    pub(crate) commands: Option<ReceivedCommands>,
 }
 
 /// The result of staging some messages.
@@ -70,6 +74,8 @@ pub(crate) enum Outcome {
 pub(super) struct Staging {
     staged: Option<Staged>,
     outcome: Option<Outcome>,
+    /// Whether a room has begun a new epoch at this start of the node.
+    has_new_epoch: bool,
 }
 
 /// Envelopes that wait for their commit. They have the next numbers of this node's run, so no other message
@@ -123,15 +129,25 @@ impl Sending {
     /// Records in the ledger of a room that was just joined which run of this node a crash has last cut
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
     /// and leaves have to be sent a gap.
-    pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
+    pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
         // `staging` is absent in a build without leaves.
-        if self.staging.get().is_some()
+        if let Some(staging) = self.staging.get_mut()
             && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
             && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
             && !leaf_links.links.is_empty()
         {
+            staging.has_new_epoch = true;
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
+    }
+
+    /// Whether this hub or leaf has just been restored, or has lost commits in a crash.
+    pub(crate) fn has_new_epoch(&self) -> bool {
+        self.staging.get().is_some_and(|staging| staging.has_new_epoch)
+    }
+
+    pub(crate) fn key(&self) -> &Keypair {
+        self.publisher.key()
     }
 
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
@@ -146,6 +162,8 @@ impl Sending {
         shared: &mut Shared,
     ) -> Option<Vec<(Body, SealedMessage)>> {
         let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
+        let epoch = shared.log.logged(room)?.order.ledger.epoch();
+        let is_leaf = shared.membership.leaf(room).is_some();
         while let Some((data, count)) = pack(equally_muted_prefix(room, messages, shared)) {
             let body = Body::Said(Content::Data(data));
             // A retained value has to exceed the version of its subject, which an envelope of this same call
@@ -158,6 +176,15 @@ impl Sending {
             let (publisher, mut target) = self.target(room, shared)?;
             target.version_to_exceed = version_to_exceed;
             target.taken_ms = messages[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
+            let sources = Vec::from_iter(
+                messages[..count].iter().map(|(message, _)| message.source.unwrap_or_default()),
+            );
+            let (first, _) = &messages[0];
+            let voucher = if is_leaf { first.voucher.clone() } else { None };
+            target.provenance = Provenance::encode_for(epoch, &sources, voucher);
+            if !is_leaf {
+                target.version = past_version(&messages[0], version_to_exceed);
+            }
             let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
             target.run.place = sealed.header.place.after(count as u32);
             envelopes.push((body, sealed));
@@ -233,16 +260,24 @@ impl Sending {
     }
 }
 
+/// Returns the version of a leaf's retained message, unless the message is the leaf's present value. The
+/// message must not replace a later one that the members have, and that this hub has forgotten.
+fn past_version((message, taken_ms): &Arrival, version_to_exceed: Version) -> Option<Version> {
+    match &message.voucher {
+        Some(voucher) => Some(Version(voucher.version)),
+        None => message.is_replaced.then(|| version_to_exceed.next(Timestamp::from_ms(*taken_ms))),
+    }
+}
+
 /// Swaps `marks` with the marks in the ledger.
-fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
-    for Progress { peer, mark, missed, gaps, commands } in marks {
+pub(crate) fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
+    for Progress { peer, mark, missed, gaps } in marks {
         if let Some(progress) =
             shared.log.ledger_mut(room).and_then(|ledger| ledger.leaf_links.get_mut(*peer))
         {
             progress.set_received(std::mem::replace(mark, progress.received()));
             std::mem::swap(missed, &mut progress.missed);
             std::mem::swap(gaps, &mut progress.stored_gaps);
-            std::mem::swap(commands, &mut progress.received_commands);
         }
     }
 }
@@ -252,14 +287,19 @@ fn pack(messages: &[Arrival]) -> Option<(Data, usize)> {
     let (first, _) = messages.first()?;
     let mut records = Vec::new();
     let mut count = 0;
+    let mut header_bytes = 0;
+    let mut previous_run = None;
     for (message, _) in messages.iter().take_while(|(message, _)| !message.is_single()) {
         // The first record only has to fit into an envelope. Further ones have to stay within a batch's size.
         let max_bytes = if count == 0 { BRIDGED_RECORD_BYTES } else { BRIDGED_BATCH_BYTES };
-        if records.len() + message.value().size() + count * PUBLISH_TIME_BYTES > max_bytes {
+        if records.len() + message.value().size() + header_bytes > max_bytes {
             break;
         }
         message.value().write(&mut records);
         count += 1;
+        let run = message.source.map(|source| source.run);
+        header_bytes += PROVENANCE_BYTES + if run == previous_run { 0 } else { RUN_BYTES };
+        previous_run = run;
     }
     let has_mqtt_metadata = first.qos.is_some() || !first.properties.is_empty();
     let is_batch = count > 1 || (count == 1 && has_mqtt_metadata);

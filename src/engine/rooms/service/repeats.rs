@@ -1,0 +1,92 @@
+//! Makes each message that crosses a link count once, by its [`Source`].
+//!
+//! Every node records the sources of the envelopes that it appends to a log. The end of a link drops a
+//! message that its record has. But a restored hub may publish a reading again before it has met the members
+//! that have it. Those then store both copies, and show only the first.
+
+use std::time::Duration;
+
+use super::shared::Shared;
+use crate::{
+    base::model::{
+        Content, Room,
+        batch::Batch,
+        dating::{Steady, millis},
+    },
+    engine::rooms::{
+        history::ledger::sources::Hour,
+        provenance::{Epoch, Provenance, Source},
+    },
+};
+
+/// The shortest time for which a silent run is remembered, even with a shorter `--keep`. By default, other
+/// nodes keep its messages that long, and can send them again.
+const MIN_RUN_MEMORY: Duration = Duration::from_hours(7 * 24);
+
+/// Records the sources of a batch that the log has just appended.
+pub(super) fn record(room: &Room, batch: &Batch, shared: &mut Shared) {
+    // Only private rooms have hubs, and a stranger must not be able to fill the record.
+    if let Some(provenance) = Provenance::of(batch)
+        && shared.membership.is_private(room)
+    {
+        insert(room, &provenance.sources(batch), provenance.epoch, shared);
+    }
+}
+
+/// Records sources, which are bound to the author of their envelope.
+pub(super) fn insert(room: &Room, sources: &[Source], epoch: Epoch, shared: &mut Shared) {
+    let hour_of = |time: Steady| (time.max(0) / millis(Duration::from_hours(1))) as Hour;
+    let now = shared.clocks.steady();
+    let expired = now.saturating_sub(millis(shared.log.keep().age.max(MIN_RUN_MEMORY)));
+    let Some(ledger) = shared.log.ledger_mut(room) else { return };
+    for source in sources {
+        ledger.leaf_links.sources.insert(*source, epoch, hour_of(now), hour_of(expired));
+    }
+}
+
+/// Gives the messages of a batch the IDs of their sources, which are the same in all copies.
+pub(super) fn identify(batch: &mut Batch) -> Option<()> {
+    let sources = Provenance::of(batch)?.sources(batch);
+    let message = batch.message.as_mut()?;
+    // Edits and large payloads refer to the ID of the envelope.
+    if message.content.is_chat() || message.content.data()?.is_large() {
+        return None;
+    }
+    let mut ids = Vec::new();
+    for (index, source) in sources.into_iter().enumerate() {
+        ids.push(if source.run == 0 { message.id_of(index) } else { source.message_id() });
+    }
+    message.id = *ids.first()?;
+    message.ids = Some(ids.into());
+    Some(())
+}
+
+/// Removes from a batch the messages that another envelope has brought before. The batch keeps its numbers.
+pub(super) fn hide(room: &Room, batch: &mut Batch, shared: &Shared) -> Option<()> {
+    let provenance = Provenance::of(batch)?;
+    let known = &shared.log.leaf_links(room)?.sources;
+    let is_first = |source| known.first_epoch(source).is_none_or(|epoch| epoch == provenance.epoch);
+    let is_shown: Vec<bool> = provenance.sources(batch).into_iter().map(is_first).collect();
+    if !is_shown.contains(&false) {
+        return None;
+    }
+    let mut message = batch.message.take()?;
+    let mut records = Vec::new();
+    let mut ids = Vec::new();
+    let mut taken_ms = Vec::new();
+    for (index, value) in message.content.batch()?.values().enumerate() {
+        if is_shown.get(index) == Some(&true) {
+            value.write(&mut records);
+            ids.push(message.id_of(index));
+            taken_ms.extend(message.taken_ms.as_ref().and_then(|all| all.get(index).copied()));
+        }
+    }
+    if let Content::Data(data) = &mut message.content {
+        data.bytes = records;
+    }
+    message.id = *ids.first()?;
+    message.ids = Some(ids.into());
+    message.taken_ms = Some(taken_ms.into());
+    batch.message = Some(message);
+    Some(())
+}
