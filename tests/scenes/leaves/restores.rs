@@ -145,7 +145,8 @@ impl Plant {
 }
 
 #[test]
-fn each_reader_gets_each_reading_once_whoever_is_away_at_the_restores_of_a_hub() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_each_reader_gets_each_reading_once_whoever_is_away_at_the_restores_of_a_hub() {
     for seed in 0..effort(1, 12) {
         simulate(|world| {
             let mut plant = Plant::new(world, seed);
@@ -240,7 +241,8 @@ fn a_restored_leaf_repeats_no_reading() {
 }
 
 #[test]
-fn a_leaf_gets_each_command_once_after_any_number_of_starts_of_its_sender() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_leaf_gets_each_command_once_after_any_number_of_starts_of_its_sender() {
     for starts in variants([34, 1, 300]) {
         simulate(|world| {
             let [hub, member] = private_room(world, [REMEMBER; 2]);
