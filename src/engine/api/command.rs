@@ -526,13 +526,15 @@ pub(crate) struct RoomLinks {
     pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,
 }
 
-/// The rooms and leaves that the user may have forgotten.
+/// The rooms, leaves and members that the user may have forgotten.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Neglected {
     /// The private rooms whose keys the node has, but that it has not joined.
     pub(crate) unjoined: Vec<Room>,
     /// The leaves that wait for approval, or have been offline for too long.
     pub(crate) leaves: LeafAlerts,
+    /// The names of the members for which this node's messages wait, by room.
+    pub(crate) awaited: Vec<(Room, Vec<String>)>,
 }
 
 /// Where a queued message is stored when the node acknowledges it.

@@ -51,7 +51,9 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
     if !features::HISTORY.is_built {
         return DiskKeep::default();
     }
-    let Some(dir) = config.history.as_deref() else { return DiskKeep::default() };
+    let Some(dir) = config.history.as_deref() else {
+        return DiskKeep { age: config.disk.age, ..DiskKeep::default() };
+    };
     DiskKeep {
         memory_bytes: config.keep.bytes as u64,
         // Unless `--sync` was set explicitly, syncs are lazy where they would wear out flash memory.

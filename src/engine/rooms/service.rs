@@ -154,7 +154,7 @@ impl Rooms {
             sending: Sending::new(settings, key, streams, &shared),
             shared,
             intake: Intake::default(),
-            recovery: Recovery::new(now),
+            recovery: Recovery::new(streams, now),
             readers: Readers::default(),
             confirmations: Confirmations::default(),
             stray_edits: StrayEdits::default(),
@@ -255,12 +255,16 @@ impl Rooms {
             MemberEvent::Neighbour { room, peer, is_spare } => {
                 self.recovery.on_neighbour(&room, peer, is_spare, self.shared.clocks.now(), &mut self.shared)
             }
+            MemberEvent::Announced { room, peer } => {
+                self.recovery.overdue.on_announced(&room, peer, &mut self.shared)
+            }
             MemberEvent::MayPublish(room) => {
                 self.sending.publish_configured_texts(&room, &mut self.shared, cx);
                 self.sending.send_next_envelope(&mut self.shared, cx);
             }
             MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
             MemberEvent::NewNotice(room) => {
+                self.shared.log.update_recipients(&room, &self.shared.membership, &self.shared.clocks);
                 // The room's new signed state may have keys for messages that were unreadable so far.
                 if self.intake.take_unreadable_flag(&room) {
                     self.shared.compare_from_start(&room);
@@ -471,6 +475,7 @@ impl Rooms {
         }
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
+        self.shared.log.report_dropped_readings(&self.shared.membership, &self.shared.clocks);
         self.recovery.poll_regular(cx.stats, &mut self.shared);
         while let Some(room) = self.shared.log.next_readmitted_room() {
             self.shared.compare_from_start(&room);

@@ -1,5 +1,6 @@
 //! Outages that last longer than `--keep`, and clocks that only pretend to such an outage.
 
+mod absent_members;
 mod by_time;
 mod old_keys;
 

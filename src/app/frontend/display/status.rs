@@ -26,7 +26,7 @@ const SCREEN_LINES: usize = 22;
 const MAX_ROWS_PER_NAME: usize = 3;
 
 /// Names of the rows that a terminal shows, the most important first.
-const TERMINAL_ROWS: &str = "verdict,fault,advice,held,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
+const TERMINAL_ROWS: &str = "verdict,fault,advice,held,waiting,overdue,node,private,public,not joined,queued,kept,connected,dialled,\
 mainline,relay,bootstrap,up,messages,external,listening";
 
 pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
@@ -131,6 +131,9 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
                     format!("{}: {queued} message{plural} that no other member has yet", room.text("room")),
                 );
             }
+            if let Some(text) = awaited_members(room) {
+                row("kept", text);
+            }
         }
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
@@ -217,6 +220,16 @@ fn memory_usage(status: &JsonValue) -> String {
         "{used} of {budget} KiB, with {sockets} KiB in sockets; pressure: {}",
         status.text("memoryPressure")
     )
+}
+
+/// Maximum number of members that the row `kept` names, so that it fits on a line.
+const MAX_AWAITED_NAMES: usize = 5;
+
+/// Names the members for which a room's messages wait, if there are any.
+fn awaited_members(room: &JsonValue) -> Option<String> {
+    let names = room.texts("waitsFor");
+    let shown = label::list(&names[..names.len().min(MAX_AWAITED_NAMES)], names.len());
+    (!names.is_empty()).then(|| format!("{}: messages wait for {shown}", room.text("room")))
 }
 
 /// Describes how far back a room's history reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did

@@ -39,7 +39,7 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     let ok = super::devices::alerts(ok, &neglected.leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
-        .array("histories", reaches.iter().map(history_extent))
+        .array("histories", reaches.iter().map(|reach| history_extent(reach, &neglected.awaited)))
         .array("faults", faults.iter().map(fault))
         .array("unjoinedRooms", neglected.unjoined.iter().map(|room| string(room.as_str())))
 }
@@ -49,14 +49,16 @@ fn bytes_today(object: Object, [received, sent]: &[u64; 2]) -> Object {
     object.number("todayBytesIn", *received).number("todayBytesOut", *sent)
 }
 
-/// Encodes how much of a room's history the node has.
-fn history_extent((room, extent): &(Room, HistoryExtent)) -> String {
+/// Encodes how much of a room's history the node has, and for which members its messages wait.
+fn history_extent((room, extent): &(Room, HistoryExtent), awaited: &[(Room, Vec<String>)]) -> String {
+    let names = awaited.iter().filter(|(other, _)| other == room).flat_map(|(_, names)| names);
     Object::new()
         .show("room", room)
         .number("messages", extent.messages)
         .number("bytes", extent.bytes)
         .flag_if("onDisk", extent.is_on_disk)
         .number("queued", extent.queued)
+        .array("waitsFor", names.map(|name| string(name)))
         .maybe_number("oldestMs", extent.oldest_ms.map(|time| time as f64))
         .maybe_number("wholeSinceMs", extent.whole_since_ms.map(|time| time as f64))
         .line()

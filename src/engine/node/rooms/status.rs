@@ -25,7 +25,8 @@ impl RoomServices {
             leaf_alerts: advice_on_leaves(&leaves),
             leaf_links: [false, true].map(|is_host_down| self.leaves.advice(is_host_down)),
         };
-        (Neglected { unjoined: membership.privacy().unjoined(), leaves }, findings)
+        let awaited = self.rooms.awaited_members();
+        (Neglected { unjoined: membership.privacy().unjoined(), leaves, awaited }, findings)
     }
 
     /// Returns how far back the history of each room reaches.

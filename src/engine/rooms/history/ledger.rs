@@ -12,6 +12,7 @@
 mod late_commands;
 pub(crate) mod link_progress;
 pub(crate) mod prefixes;
+pub(crate) mod readings;
 pub(crate) mod sources;
 mod stored;
 #[cfg(test)]

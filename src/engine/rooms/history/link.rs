@@ -38,6 +38,8 @@ pub(crate) struct DataResponse {
     pub(crate) selection: Remembered,
     /// The encoded keys that the peer may lack for the messages in `found` or `selection`.
     pub(crate) keys: Vec<u8>,
+    /// When this node wrote the first of its own messages with a subject in `found`.
+    pub(crate) first_own_reading: Option<Steady>,
     /// When the answer was made.
     pub(crate) now: Steady,
 }

@@ -112,6 +112,10 @@ pub(crate) struct Log {
     /// The timestamp of the latest evicted message. It is reset when that message would have expired.
     evicted: Timestamp,
     queue: Option<queues::Queue>,
+    /// In a log of messages: this node as an author.
+    local: Option<Author>,
+    /// When this node wrote the latest of its readings that were evicted, until that is reported.
+    dropped_reading: Option<Steady>,
     /// In a log of retained values: whether some were dropped since the values last took less than half of
     /// their limit.
     dropped_values: DroppedValues,
@@ -170,6 +174,7 @@ impl History {
     /// Adds a message regardless of its age. Returns `false` if it is known or was evicted before.
     pub(crate) fn put(&mut self, room: &Room, entry: Entry) -> bool {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
+        log.local = self.local;
         // A numbered message (its `run` is not 0) skips the check for eviction: the ledger knows which
         // numbers have arrived, and an author's timestamps can go back.
         let was_evicted = entry.place.run == 0 && entry.time <= log.evicted_until(entry.author);
@@ -318,6 +323,7 @@ impl History {
             // Once stored messages expire, the evicted ones count as expired too.
             if log.remove_if(&mut |entry, _| entry.arrived < since && !is_undelivered(room, entry)) > 0 {
                 log.evicted = Timestamp::default();
+                log.dropped_reading = None;
             }
         }
         self.readmit_evicted_values();

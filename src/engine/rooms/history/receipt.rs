@@ -16,7 +16,7 @@
 
 use std::io::ErrorKind;
 
-use super::exchange::Ended;
+use super::{exchange::Ended, ledger::readings::Evidence};
 use crate::base::model::Timestamp;
 
 /// The evidence from an exchange that the peer has this node's messages.
@@ -49,6 +49,16 @@ impl Ended {
                 None => Some(Receipt::Page),
             },
         }
+    }
+
+    /// Returns what the exchange shows about the readings that the peer has. Only numbers show that.
+    pub(crate) fn evidence_of_readings(&self) -> Option<Evidence> {
+        let outcome = self.by_numbers.as_ref()?;
+        let is_complete = self.receipt() == Some(Receipt::Member) && !self.window.has_disk_failed;
+        Some(Evidence {
+            offered_until: is_complete.then_some(outcome.began),
+            first_sent: outcome.first_own_reading,
+        })
     }
 
     /// Whether the exchange has reached back to a message with this timestamp. Numbers reach all messages.

@@ -16,10 +16,19 @@ use crate::{
         faults::FaultList,
         features,
         memory::Usage,
-        model::{HistoryExtent, Nick, Room, dating::millis, invitation::secret::RoomId, large::PayloadId},
+        model::{
+            HistoryExtent, Nick, Room,
+            dating::{Steady, millis},
+            invitation::secret::RoomId,
+            large::PayloadId,
+        },
     },
     engine::{
-        api::{Answer, AnswerSender, Refusal, SendMode, Submission, revising::ReviseRequest, roster::Roster},
+        api::{
+            Answer, AnswerSender, Refusal, SendMode, Submission,
+            revising::ReviseRequest,
+            roster::{Device, Roster},
+        },
         rooms::Settings,
     },
 };
@@ -207,6 +216,22 @@ impl Rooms {
             .chain(self.log().left_rooms_with_queue())
             .map(|room| (room.clone(), self.log().extent(room)))
             .collect()
+    }
+
+    /// Returns the names of the members for which this node's messages wait, by room.
+    pub(crate) fn awaited_members(&self) -> Vec<(Room, Vec<String>)> {
+        let name_of = |device: &Device| {
+            let name = device.name.as_ref().map(|name| name.whole()).or(device.nick.as_ref());
+            name.map_or_else(|| device.peer.to_string(), |name| name.as_str().into())
+        };
+        let mut awaited = Vec::new();
+        for room in self.membership().room_names() {
+            let members = self.log().awaited_members(room, Steady::MAX, self.membership(), self.clocks());
+            if !members.is_empty() {
+                awaited.push((room.clone(), members.iter().map(name_of).collect()));
+            }
+        }
+        awaited
     }
 
     /// Whether this node has yet to fetch what its neighbours have of a room.

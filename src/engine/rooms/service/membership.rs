@@ -89,6 +89,8 @@ pub(super) enum MemberEvent {
     NewKey(Room),
     /// The owners' notice, which lists members and keys, may have changed and unlocked unreadable messages.
     NewNotice(Room),
+    /// A member has announced that it is online.
+    Announced { room: Room, peer: PeerId },
     /// A member has said goodbye.
     Goodbye { room: Room, peer: PeerId },
 }
@@ -342,6 +344,11 @@ impl Membership {
     /// Whether this node already knows a private room of this name.
     pub(crate) fn knows_private_room(&self, room: &Room) -> bool {
         self.privacy.private_rooms.has(room)
+    }
+
+    /// Whether a peer is a member of a private room, and is not ephemeral.
+    pub(crate) fn is_lasting_member(&self, room: &Room, peer: &PeerId) -> bool {
+        self.privacy.private_rooms.get(room).is_some_and(|access| access.is_lasting_member(peer))
     }
 
     /// Whether this node is a member of a room that has a keeper.

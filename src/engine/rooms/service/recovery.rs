@@ -3,6 +3,7 @@
 //! `Order`, which holds received messages until their authors' earlier messages have arrived. `Rooms` polls
 //! it.
 
+mod overdue;
 mod supply;
 
 use std::{
@@ -13,6 +14,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
+use self::overdue::OverdueMembers;
 pub(super) use self::supply::run_errand;
 use super::{Context, intake::Fetched, shared::Shared};
 use crate::{
@@ -44,7 +46,7 @@ use crate::{
     net::{
         connections::limits::{CONNECTION_YOUNG, ROOM_LINKS},
         gossip::Router,
-        protocols::StreamEvent,
+        protocols::{StreamEvent, Streams},
     },
 };
 
@@ -108,10 +110,11 @@ pub(super) struct Recovery {
     last_neighbour_at: Instant,
     /// For each room, the earliest time at which new messages lead to another comparison with all neighbours.
     earliest_sweeps: FlatMap<Room, Instant>,
+    pub(super) overdue: OverdueMembers,
 }
 
 impl Recovery {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(streams: &Streams, now: Instant) -> Self {
         let (errand_sender, errand_receiver) = async_channel::unbounded();
         Recovery {
             withheld: Vec::new(),
@@ -124,6 +127,7 @@ impl Recovery {
             idle_rounds: 0,
             last_neighbour_at: now,
             earliest_sweeps: FlatMap::default(),
+            overdue: OverdueMembers::new(streams),
         }
     }
 
@@ -205,6 +209,10 @@ impl Recovery {
             return;
         }
         self.next_comparison_at = now + HISTORY_INTERVAL;
+        self.overdue.release_all();
+        for room in shared.membership.room_names() {
+            shared.log.update_recipients(room, &shared.membership, &shared.clocks);
+        }
         shared.log.expire(&shared.clocks);
         if self.count_round_and_decide(stats.sent.wrapping_add(stats.delivered), now) {
             for (room, members) in shared.membership.iter() {
@@ -446,7 +454,11 @@ impl Recovery {
         let latest_old = (!has_news).then_some(latest);
         let members = shared.membership.members(room)?;
         shared.log.record_checkpoint(ended, latest_old);
-        shared.log.apply_receipt(ended, &shared.clocks);
+        shared.log.apply_receipt(ended, &shared.membership, &shared.clocks);
+        if shared.log.confirm_readings(ended, &shared.membership, &shared.clocks) {
+            shared.exchanges.request(room, ended.peer, now + HISTORY_SECOND);
+        }
+        self.overdue.on_exchanged(room, &ended.peer, shared);
         let is_sweep_finished = shared.exchanges.schedule.on_ended(ended, latest_old, now);
         shared.log.with_ordering_stage(
             room,

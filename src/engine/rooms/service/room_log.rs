@@ -9,6 +9,7 @@ mod left;
 mod lone;
 mod queries;
 mod queue;
+mod readings;
 mod returning;
 mod rooms;
 mod store;
@@ -67,6 +68,8 @@ const ORDER_BYTES: usize = 3 * limits::HISTORY_SYNC_BYTES / 2;
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
+    /// Whether this start has `--keep`.
+    is_age_given: bool,
     /// The messages in memory. With a disk, these are only the latest messages and the retained values, some
     /// of them without their envelopes.
     history: History,
@@ -130,6 +133,7 @@ impl RoomLog {
         });
         let log = RoomLog {
             local: membership.local(),
+            is_age_given: settings.disk.age.is_some(),
             history,
             store,
             rooms: FlatMap::default(),

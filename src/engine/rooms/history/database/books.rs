@@ -525,7 +525,8 @@ impl Tally {
     /// that is alone by design waits for nobody.
     fn has_waiting(&self) -> bool {
         let undelivered = self.undelivered();
-        let next_message = StoredMessage { author: 0, written_at: 0, offsets: u64::MAX..u64::MAX };
+        let next_message =
+            StoredMessage { author: 0, has_subject: false, written_at: 0, offsets: u64::MAX..u64::MAX };
         let is_for_hub = undelivered.is_waiting(&next_message, false);
         (self.has_queue && (is_for_hub || undelivered.kept_since().is_some())) || undelivered.has_commands()
     }

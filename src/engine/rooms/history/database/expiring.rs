@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     base::model::dating::{Steady, millis},
-    engine::rooms::history::{ledger::undelivered::StoredMessage, record::ExpiryContext},
+    engine::rooms::history::{Class, ledger::undelivered::StoredMessage, record::ExpiryContext},
 };
 
 /// How long the record of a run outlives its messages: three times as long as the history files that
@@ -279,5 +279,6 @@ impl Writer<'_> {
 /// Converts the columns `share`, `said`, `turn` and `lines` of a message. A `turn` of -1 stands for null.
 pub(super) fn stored_message([share, said, turn, messages]: [i64; 4]) -> StoredMessage {
     let offsets = u64::try_from(turn).map_or(0..0, |first| first..first.saturating_add_signed(messages));
-    StoredMessage { author: author_of_share(share) as u64, written_at: said, offsets }
+    let has_subject = share & 0b11 != Class::Chat as i64;
+    StoredMessage { author: author_of_share(share) as u64, has_subject, written_at: said, offsets }
 }

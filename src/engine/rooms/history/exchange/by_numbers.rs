@@ -10,7 +10,7 @@ use futures::{AsyncRead, AsyncWrite};
 use super::{Ended, LentKeys, read_with_timeout, write};
 use crate::{
     base::{
-        model::MessageId,
+        model::{MessageId, dating::Steady},
         protobuf::{varints, write_varints},
     },
     engine::rooms::{
@@ -54,6 +54,10 @@ pub(crate) struct ByNumbers {
     pub(crate) has_more: bool,
     /// Whether the peer was sent all that it wants.
     pub(crate) has_sent_all_wanted: bool,
+    /// When the exchange began. The peer was offered the messages from before that.
+    pub(crate) began: Steady,
+    /// When this node wrote the first of its own readings that the peer has asked for.
+    pub(crate) first_own_reading: Option<Steady>,
 }
 
 /// Exchanges runs, wants and messages. `request` is the peer's, and `window` is the initiator's. Returns the
@@ -71,7 +75,7 @@ pub(super) async fn compare(
     let is_initiator = ended.sweep.is_some();
     // A node that only visits the room wants no retained values.
     let is_peer_staying = ended.wants_retained;
-    let outcome = ended.by_numbers.insert(ByNumbers::default());
+    let outcome = ended.by_numbers.insert(ByNumbers { began: link.began, ..ByNumbers::default() });
     let offers_runs = !(is_initiator && window.only_fetches);
     // `link.get` asks the node's loop, which owns the history, for the data of each step.
     let own_runs = if offers_runs {
@@ -91,6 +95,7 @@ pub(super) async fn compare(
     let messages = link
         .get_for(room, peer, is_peer_staying, Need::Messages(peer_wants, max_bytes(is_initiator)))
         .await?;
+    outcome.first_own_reading = messages.first_own_reading;
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
         if is_sending {

@@ -1,7 +1,8 @@
 //! Records which stored messages of a room have yet to reach their receivers, so that age does not delete
-//! them. There are four kinds:
+//! them. There are five kinds:
 //!
 //! - A member's own messages, until another member has fetched them.
+//! - In a private room, its [`Readings`], until all permanent members have them.
 //! - The messages in the outbox, until they are confirmed.
 //! - A leaf's messages, until its hub has stored them.
 //! - At a hub, the commands that a leaf has not acknowledged.
@@ -14,6 +15,7 @@ use std::ops::Range;
 use super::{
     Ledger,
     link_progress::{LeafLinkStates, LinkProgress},
+    readings::Readings,
 };
 use crate::{
     base::model::{
@@ -66,6 +68,9 @@ pub(crate) struct Undelivered {
     /// How far comparisons by time reach back for the sake of other members' messages, the oldest record first.
     #[prost(message, repeated, tag = "9")]
     reaches: Vec<Reach>,
+    /// `None` until this node has written a message with a subject in a private room.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) readings: Option<Readings>,
 }
 
 /// An extension of the comparisons by time to messages that have waited long at a neighbour.
@@ -82,6 +87,7 @@ struct Reach {
 /// The fields of a stored message that decide whether it is undelivered.
 pub(crate) struct StoredMessage {
     pub(crate) author: Author,
+    pub(crate) has_subject: bool,
     pub(crate) written_at: Steady,
     /// Empty if the message is not in the log yet.
     pub(crate) offsets: Range<u64>,
@@ -137,7 +143,17 @@ impl Undelivered {
     /// Whether a message is exempt from expiry.
     pub(crate) fn keeps(&self, message: &StoredMessage) -> bool {
         let is_in_periods = message.author == self.author && self.keeps_own(message.written_at);
-        is_in_periods || self.is_for_hub(message) || self.is_command(message)
+        is_in_periods || self.is_kept_reading(message) || self.is_for_hub(message) || self.is_command(message)
+    }
+
+    /// Whether a message is a reading of this node that is kept for a permanent member.
+    pub(crate) fn is_kept_reading(&self, message: &StoredMessage) -> bool {
+        message.author == self.author && message.has_subject && self.keeps_reading(message.written_at)
+    }
+
+    /// Whether a reading of this node with this time of writing is kept for a permanent member.
+    pub(crate) fn keeps_reading(&self, written_at: Steady) -> bool {
+        self.readings.as_ref().and_then(Readings::kept_from).is_some_and(|from| written_at >= from)
     }
 
     /// Whether a message of this node with this time of writing is exempt from expiry.
@@ -290,6 +306,11 @@ impl Undelivered {
         if let Some(offset) = later.for_hub_from {
             self.add_for_hub(length + offset);
         }
+        match (&mut self.readings, &later.readings) {
+            (Some(readings), Some(later)) => readings.append(later),
+            (None, later) => self.readings.clone_from(later),
+            (Some(_), None) => {}
+        }
         self.has_met_member |= later.has_met_member;
         self.outbox_since = self.outbox_since.or(later.outbox_since);
     }
@@ -302,6 +323,9 @@ impl Undelivered {
             period.delivered_at += by;
         }
         self.outbox_since = self.outbox_since.map(|since| since + by);
+        if let Some(readings) = &mut self.readings {
+            readings.shift(by);
+        }
         for reach in &mut self.reaches {
             reach.until = reach.until.saturating_add(by);
         }
@@ -331,7 +355,12 @@ impl Undelivered {
 
 impl StoredMessage {
     pub(crate) fn of(entry: &Entry) -> Self {
-        StoredMessage { author: entry.author(), written_at: entry.said.at, offsets: entry.offsets() }
+        StoredMessage {
+            author: entry.author(),
+            has_subject: !entry.is_chat(),
+            written_at: entry.said.at,
+            offsets: entry.offsets(),
+        }
     }
 }
 

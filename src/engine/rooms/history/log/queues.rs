@@ -29,6 +29,12 @@ impl History {
         }
     }
 
+    /// Returns a room in which readings of this node were evicted since the last call, and when the latest of
+    /// them was written.
+    pub(crate) fn take_dropped_reading(&mut self) -> Option<(Room, Steady)> {
+        self.logs.iter_mut().find_map(|(room, log)| log.dropped_reading.take().map(|at| (room.clone(), at)))
+    }
+
     /// Evicts other messages if the usual eviction would take queued ones. Returns whether it has done so.
     pub(super) fn evict_instead_of_queue(&mut self) -> bool {
         let Some((room, largest)) = self.logs.iter().max_by_key(|(_, log)| log.cost()) else { return false };

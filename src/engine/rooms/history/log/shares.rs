@@ -162,7 +162,7 @@ impl Log {
 
     /// Removes the entries for which the callback returns `true`, and returns their number.
     pub(super) fn remove_if(&mut self, should_remove: &mut dyn FnMut(&Entry, &mut Share) -> bool) -> usize {
-        let Log { entries, authors, bytes, .. } = self;
+        let Log { entries, authors, bytes, local, dropped_reading, .. } = self;
         let before = entries.len();
         entries.retain(|entry| {
             let Some(share) = authors.get_mut(&entry.author) else { return true };
@@ -171,6 +171,9 @@ impl Log {
                 share.entries -= 1;
                 share.bytes -= entry.size();
                 *bytes -= entry.size();
+                if *local == Some(entry.author()) && !entry.is_chat() {
+                    *dropped_reading = (*dropped_reading).max(Some(entry.said.at));
+                }
             }
             !is_removed
         });

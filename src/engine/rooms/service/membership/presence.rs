@@ -200,6 +200,7 @@ impl Membership {
         }
         if let Body::Here(addrs, card) = body {
             self.privacy.private_rooms.on_announced(room, author, header);
+            self.events.push_back(MemberEvent::Announced { room: room.clone(), peer: *author });
             // The card names the author's mailbox. Only a build that addresses single peers has a use for it.
             if features::HAS_LEASES {
                 self.outlet.push(RoomEvent::Card(*author, card.clone()));

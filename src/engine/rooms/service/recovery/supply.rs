@@ -107,7 +107,8 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     if errand.is_peer_staying
         && let Some(query) = &mut query
     {
-        include_undelivered(query, &ledger.undelivered);
+        let lacked_from = shared.log.lacked_from(room, &errand.peer, &shared.membership);
+        include_undelivered(query, &ledger.undelivered, lacked_from);
     }
     match query {
         Some(query) => shared.log.query(room, query, move |_, found, rooms| {
@@ -119,8 +120,9 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
 }
 
 /// Widens a peer's query to this node's undelivered messages, even if the peer wants none that are so old.
-fn include_undelivered(query: &mut Query, undelivered: &Undelivered) {
-    let Some(kept_since) = undelivered.kept_since() else { return };
+/// `lacked_from` is the time from which on the peer may lack this node's readings.
+fn include_undelivered(query: &mut Query, undelivered: &Undelivered, lacked_from: Option<Steady>) {
+    let Some(kept_since) = undelivered.kept_since().into_iter().chain(lacked_from).min() else { return };
     match query {
         Query::Changed { since, .. } => *since = kept_since.min(*since),
         Query::Messages { wants, .. } => {
@@ -154,6 +156,10 @@ fn supply(
         }
         Need::Messages(_, bytes) => {
             response.found = found.unwrap_or_default();
+            let local = author_of(&shared.membership.local());
+            let readings =
+                response.found.entries.iter().filter(|entry| entry.author() == local && !entry.is_chat());
+            response.first_own_reading = readings.map(|entry| entry.said.at).min();
             if let Some((first, until)) = response.found.entries.first().zip(response.found.continues_at) {
                 shared
                     .exchanges

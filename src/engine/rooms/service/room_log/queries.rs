@@ -148,7 +148,9 @@ impl RoomLog {
         let cutoff = clocks.steady() - millis(self.max_age(room, entry.is_chat()));
         let is_waiting = |state: &LoggedRoom| {
             let ledger = &state.order.ledger;
-            ledger.undelivered.is_waiting(&StoredMessage::of(entry), ledger.queued > 0)
+            let message = StoredMessage::of(entry);
+            ledger.undelivered.is_waiting(&message, ledger.queued > 0)
+                || ledger.undelivered.is_kept_reading(&message)
         };
         entry.arrived < cutoff && !self.logged(room).is_some_and(is_waiting)
     }

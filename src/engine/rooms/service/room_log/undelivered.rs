@@ -69,9 +69,9 @@ impl RoomLog {
         }
     }
 
-    /// Clears the queue if an exchange has given it to a member or a keeper. Only a member also ends the
-    /// exemption from expiry, since a keeper passes messages on only while they are young.
-    pub(crate) fn apply_receipt(&mut self, ended: &Ended, clocks: &Clocks) {
+    /// Clears the queue if an exchange has given it to a member or a keeper. Only a member that is not
+    /// ephemeral also ends the exemption from expiry, since a keeper passes messages on only while they are young.
+    pub(crate) fn apply_receipt(&mut self, ended: &Ended, membership: &Membership, clocks: &Clocks) {
         let Some(receipt @ (Receipt::Member | Receipt::Keeper)) = ended.receipt() else { return };
         if self.store().is_some_and(|store| store.archive.was_unreachable) {
             return;
@@ -79,7 +79,9 @@ impl RoomLog {
         let age_limit_ms = millis(self.keep().age);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return };
         let ledger = &mut state.order.ledger;
-        if receipt == Receipt::Member {
+        let is_lasting = !membership.knows_private_room(&ended.room)
+            || membership.is_lasting_member(&ended.room, &ended.peer);
+        if receipt == Receipt::Member && is_lasting {
             let now = clocks.steady();
             let began = now - millis(clocks.now().saturating_duration_since(ended.began));
             ledger.undelivered.has_met_member = true;
@@ -153,6 +155,7 @@ impl RoomLog {
             let ledger = &mut state.order.ledger;
             ledger.has_unsaved_deliveries |= ledger.undelivered.outbox_since.take().is_some();
         }
+        let expiry = self.expiry(clocks);
         let mut changed_rooms = Vec::new();
         let joined = self.rooms.iter_mut().map(|(room, state)| (room, &mut state.order.ledger));
         let store = self.store.get_mut().and_then(Option::as_mut);
@@ -162,7 +165,12 @@ impl RoomLog {
             let before = ledger.undelivered.clone();
             ledger.undelivered.drop_periods_delivered_before(cutoff);
             ledger.undelivered.drop_acknowledged_commands(&ledger.leaf_links);
-            if std::mem::take(&mut ledger.has_unsaved_deliveries) || ledger.undelivered != before {
+            ledger.has_unsaved_deliveries |= ledger.undelivered != before;
+            let kept_since = ledger.undelivered.kept_since();
+            if let Some(readings) = &mut ledger.undelivered.readings {
+                ledger.has_unsaved_deliveries |= readings.review(expiry, kept_since);
+            }
+            if std::mem::take(&mut ledger.has_unsaved_deliveries) {
                 changed_rooms.push(room.clone());
             }
         }
@@ -177,7 +185,8 @@ impl RoomLog {
     /// have written the message, and `is_command` whether the message is addressed to leaves.
     pub(crate) fn keeps_payload(&self, room: &Room, arrived: Steady, is_own: bool, is_command: bool) -> bool {
         self.undelivered(room).is_some_and(|undelivered| {
-            let is_for_members = is_own && undelivered.kept_since().is_some_and(|since| arrived >= since);
+            let is_for_any_member = undelivered.kept_since().is_some_and(|since| arrived >= since);
+            let is_for_members = is_own && (is_for_any_member || undelivered.keeps_reading(arrived));
             is_for_members || (is_command && undelivered.has_commands())
         })
     }
