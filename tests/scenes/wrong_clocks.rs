@@ -1,5 +1,6 @@
 //! An author's messages arrive once and in order, however its clock is set between them.
 
+mod paused_starts;
 mod presence;
 
 use std::fs;

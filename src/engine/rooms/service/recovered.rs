@@ -18,7 +18,7 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             envelope::Header,
-            history::{Entry, limits::BORROWED_TIME_LAG},
+            history::{Entry, limits::BORROWED_TIME_LAG, window::Window},
         },
     },
     net::gossip::message_id,
@@ -28,12 +28,32 @@ use crate::{
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
     /// How long the exchange that brought the message has taken.
-    pub(super) exchange_duration: Steady,
+    exchange_duration: Steady,
+    /// Whether no earlier start of this node has had the message: the disk would know, or the message is still
+    /// in its author's queue.
+    is_first_arrival: bool,
     /// Whether the neighbour that sent the message is its author.
-    pub(super) is_from_author: bool,
+    is_from_author: bool,
     /// Whether gossip has already delivered the message, perhaps before this node left the room and came
     /// back.
-    pub(super) was_live: bool,
+    was_live: bool,
+}
+
+impl Fetch {
+    /// Describes a batch that `peer` has sent, whose greeting had this `window`.
+    pub(super) fn new(
+        batch: &Batch,
+        peer: &PeerId,
+        window: &Window,
+        exchange_duration: Steady,
+        was_live: bool,
+        shared: &Shared,
+    ) -> Self {
+        let is_from_author = batch.author == *peer;
+        let is_queued = is_from_author && window.waiting_from.is_some_and(|from| batch.time >= from);
+        let is_first_arrival = is_queued || shared.log.stores_before_acknowledging();
+        Fetch { exchange_duration, is_first_arrival, is_from_author, was_live }
+    }
 }
 
 /// Stores a valid fetched message, and passes it on to be put in order. Returns whether it is new.
@@ -91,8 +111,10 @@ fn is_only_late(batch: &Batch, fetch: Fetch, state: &LoggedRoom, clocks: &Clocks
     if (earliest.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead)) {
         return true;
     }
-    // The report of the age may have travelled for as long as the exchange has taken.
-    let oldest_age = batch.written.age(clocks.steady() + fetch.exchange_duration);
+    // The report of the age may have travelled for as long as the exchange has taken. That doubt counts only if
+    // readers may have had the message before a restart, since live readers would lose it without a gap.
+    let travel_ms = if fetch.is_first_arrival { 0 } else { fetch.exchange_duration };
+    let oldest_age = batch.written.age(clocks.steady() + travel_ms);
     batch.written.is_exact
         && oldest_age <= max_age
         && (fetch.is_from_author || state.order.vouches_for(batch))

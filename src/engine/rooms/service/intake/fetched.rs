@@ -177,7 +177,7 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Fetched {
-            ended: Ended { peer, room, began, envelopes, .. },
+            ended: Ended { peer, room, began, envelopes, window, .. },
             author_rates,
             validated_count,
             datings,
@@ -243,11 +243,8 @@ impl Intake {
             return Ok(false);
         }
         shared.log.push_goodbyes(room, &batch, &endings, &shared.clocks);
-        let source = Fetch {
-            exchange_duration: *exchange_duration,
-            is_from_author: batch.author == *peer,
-            was_live: self.has_seen(&batch.author, batch.time),
-        };
+        let was_live = self.has_seen(&batch.author, batch.time);
+        let source = Fetch::new(&batch, peer, window, *exchange_duration, was_live, shared);
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
 
