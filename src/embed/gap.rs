@@ -40,6 +40,9 @@ impl Gap {
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Gap { room, author, count, detail } = self;
+        if self.is_unknown() && author.is_none() {
+            return write!(f, "messages in '{room}' may be missing, because this node's history lacks them");
+        }
         let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
         if self.is_unknown() {
             return write!(

@@ -16,7 +16,8 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
-    Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large, limits,
+    Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
+    limits,
 };
 use crate::{
     base::{
@@ -192,13 +193,17 @@ impl Room {
     /// joining it has none yet; [`Start::Retained`] also delivers those that the node fetches later.
     ///
     /// # Errors
-    /// [`Gap`](crate::ErrorKind::Gap) if a payload of more than 16 KiB cannot be fetched. A subscription with
-    /// [`Start::Retained`] continues after such a gap.
+    /// [`Gap`](crate::ErrorKind::Gap) if the node has dropped retained messages of the room for want of a key or of
+    /// space, or a payload of more than 16 KiB cannot be fetched. A subscription with [`Start::Retained`] continues
+    /// after such a gap.
     pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
         let wanted = Earlier::Retained(pattern);
-        let (_, values) =
+        let (room, values, has_gap) =
             self.handle().history(Some(self.id()), usize::MAX, wanted, Paging::default()).await?;
+        if has_gap {
+            return Err(Gap { room, author: None, count: 0, detail: None }.into());
+        }
         let mut messages = Vec::new();
         for value in values.into_iter().filter_map(Message::new) {
             messages.push(large::fetch_payload(self.node.handle(), value).await?);

@@ -4,6 +4,7 @@ mod courier;
 mod departures;
 mod device_names;
 mod devices;
+mod earlier_keys;
 mod edits;
 mod ephemeral_members;
 mod family_relay;

@@ -232,9 +232,11 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         Answer::Qr(rows) => words(ok, "rows", rows),
         Answer::Rooms { rooms, roles, links } => self::rooms(ok, rooms, roles, links),
-        Answer::History(room, messages) => history(ok.show("room", room), messages),
+        Answer::History { room, messages, has_gap } => {
+            history(with_gap(ok.show("room", room), *has_gap), messages)
+        }
         Answer::Search(_) if !features::HISTORY.is_built => ok,
-        Answer::Search(search) => large::hits(ok, search),
+        Answer::Search(search) => large::hits(with_gap(ok, search.has_gap), search),
         Answer::Following(room, cursor, filter) => {
             following(ok.show("room", room).maybe("filter", filter.as_ref()), cursor)
         }
@@ -252,6 +254,18 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Roster(_) if !features::PRIVATE.is_built => ok,
         Answer::Roster(answer) => roster::answer(ok, answer),
     }
+}
+
+/// Marks an answer that may lack messages, for programs and for people.
+fn with_gap(ok: Object, has_gap: bool) -> Object {
+    if !has_gap {
+        return ok;
+    }
+    words(
+        ok.flag("gap", true),
+        "notes",
+        &["messages may be missing, because this node's history lacks them".to_owned()],
+    )
 }
 
 fn history(ok: Object, messages: &[Message]) -> Object {

@@ -37,7 +37,7 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
     match answer {
         Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_private_rooms(&line, &me.rooms, node),
         Ok(
-            Answer::History(room, _)
+            Answer::History { room, .. }
             | Answer::Following(room, ..)
             | Answer::Sent { room, .. }
             | Answer::SentMessages { room, .. },

@@ -83,7 +83,7 @@ impl Handle {
                 ClientTask::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
                     let page = Paging { has_attachments: true, is_exact: true };
-                    let (room, messages) = self.history(room, usize::MAX, wanted, page).await?;
+                    let (room, messages, _) = self.history(room, usize::MAX, wanted, page).await?;
                     let found = messages.iter().rev().find_map(|message| {
                         let large = message.content.attachment()?;
                         let is_wanted =

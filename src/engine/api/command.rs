@@ -361,8 +361,8 @@ pub(crate) enum Answer {
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<DeviceRole>>, links: Vec<RoomLinks> },
     /// To `Command::Devices`.
     Devices(Vec<DeviceStatus>, Vec<PeerAccess>),
-    /// To `Command::History`, the oldest first.
-    History(Room, Vec<Message>),
+    /// To `Command::History`, the oldest first. `has_gap` is set if the node knows that messages may be missing.
+    History { room: Room, messages: Vec<Message>, has_gap: bool },
     /// To `ClientTask::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
     /// To `Command::Follow`: the cursor from which the events continue. The pattern is that of the filter

@@ -220,6 +220,10 @@ impl Feed {
         }
     }
 
+    pub(crate) fn wants_retained(&self) -> bool {
+        self.follower.as_ref().is_some_and(|follower| follower.walk.is_some())
+    }
+
     pub(crate) fn cursor(&self) -> &Cursor {
         &self.cursor
     }
@@ -786,7 +790,7 @@ impl Feed {
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must
     /// get the same final value.
     fn is_withheld_as_outdated(&self, delivery: &Delivery<'_>) -> bool {
-        self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
+        self.wants_retained() && delivery.is_outdated()
     }
 
     /// Whether the reader has already read messages of a later run of the same author.

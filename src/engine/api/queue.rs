@@ -43,7 +43,7 @@ pub(super) enum ShutdownWait {
 
 impl Queue {
     /// Whether the reader is the MQTT server. The feature test lets builds without MQTT drop the code for it.
-    pub(super) fn is_broker(&self) -> bool {
+    pub(crate) fn is_broker(&self) -> bool {
         features::MQTT.is_built && self.is_broker
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct Search {
     pub(crate) next: Option<Bookmark>,
     /// The matching messages: the latest first during the search, and the oldest first once it is done.
     pub(crate) hits: Vec<Message>,
+    /// Whether the room has messages that this node cannot read, and so cannot search.
+    pub(crate) has_gap: bool,
     /// Maximum number of hits.
     limit: usize,
     /// The size of the hits' contents.
@@ -42,7 +44,16 @@ pub(crate) struct Bookmark {
 
 impl Search {
     pub(crate) fn new(room: Option<Room>, words: Words, start: Bookmark, limit: usize) -> Self {
-        Search { room, words, next: Some(start), hits: Vec::new(), limit, hit_bytes: 0, is_full: false }
+        Search {
+            room,
+            words,
+            next: Some(start),
+            hits: Vec::new(),
+            has_gap: false,
+            limit,
+            hit_bytes: 0,
+            is_full: false,
+        }
     }
 
     /// Adds a message to the hits if its text or file name has the words. Returns whether the scan should go

@@ -118,16 +118,17 @@ impl Handle {
         answer!(self.request(Command::Outbox).await, Answer::Outbox(messages) => messages)
     }
 
-    /// Sends [`Command::History`] for the latest messages. Returns them with their room, the oldest first.
+    /// Sends [`Command::History`] for the latest messages. Returns their room, the messages with the oldest first,
+    /// and whether some may be missing.
     pub(crate) async fn history(
         &self,
         room: Option<Room>,
         limit: usize,
         wanted: Earlier,
         page: Paging,
-    ) -> Result<(Room, Vec<Message>), Refusal> {
+    ) -> Result<(Room, Vec<Message>, bool), Refusal> {
         let command = Command::History { room, before: None, limit, wanted, page };
-        answer!(self.request(command).await, Answer::History(room, messages) => (room, messages))
+        answer!(self.request(command).await, Answer::History { room, messages, has_gap } => (room, messages, has_gap))
     }
 
     /// Sends [`Command::Follow`]. Returns the cursor from which the events continue. With `wants_retained`,

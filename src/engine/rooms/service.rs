@@ -16,6 +16,7 @@ mod bridged_message;
 mod clocks;
 mod codec;
 mod commands;
+mod completeness;
 mod confirmations;
 mod intake;
 mod joined;
@@ -72,6 +73,7 @@ use super::{
     history::{
         Exchanges,
         exchange::Ended,
+        ledger::unreadable::Unreadable,
         limits::HISTORY_PER_TURN,
         link::{DataRequest, Need},
         service::ExchangeResult,
@@ -262,11 +264,16 @@ impl Rooms {
                 self.sending.publish_configured_texts(&room, &mut self.shared, cx);
                 self.sending.send_next_envelope(&mut self.shared, cx);
             }
-            MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
+            MemberEvent::NewKey(room) => {
+                self.sending.reseal(&room, &mut self.shared);
+                let Shared { membership, log, .. } = &mut self.shared;
+                let mut values = log.history().retained(&room).filter_map(|value| value.data.as_deref());
+                membership.private_mut().prefer_keys_of(&room, &mut values);
+            }
             MemberEvent::NewNotice(room) => {
                 self.shared.log.update_recipients(&room, &self.shared.membership, &self.shared.clocks);
                 // The room's new signed state may have keys for messages that were unreadable so far.
-                if self.intake.take_unreadable_flag(&room) {
+                if self.shared.log.unreadable_mut(&room).is_some_and(Unreadable::on_notice) {
                     self.shared.compare_from_start(&room);
                 }
             }
@@ -356,6 +363,9 @@ impl Rooms {
 
     /// Completes an exchange whose envelopes have all been validated.
     fn on_validated(&mut self, fetched: &Fetched) {
+        if fetched.has_gap {
+            self.shared.report_unreadable(&fetched.ended.room);
+        }
         self.recovery.on_validated(fetched, &mut self.shared);
         self.sending.apply_receipt(&fetched.ended, &self.shared);
     }

@@ -59,6 +59,8 @@ struct Export {
     /// The numbers of attachments that were saved, and that could not be fetched.
     saved: usize,
     missing: usize,
+    /// Whether the room has messages that the node cannot read.
+    has_gap: bool,
 }
 
 pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
@@ -67,6 +69,7 @@ pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
     let answer = listing::search(&command_json, &mut |command| ask(&mut client, command));
     if !job.is_json && answer.as_ref().is_ok_and(|answer| messages_oldest_first(&answer.value).is_empty()) {
         print_error("nothing was found");
+        super::print_notes(&answer?.value);
         return Ok(());
     }
     job.show(&user_command.answer_context, answer)
@@ -89,7 +92,7 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
     });
     // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
     client.answer_timeout += PAYLOAD_PATIENCE_MOST;
-    let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
+    let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0, has_gap: false };
     export.write(first_page)?;
     let Export { messages, saved, missing, .. } = export;
     let summary = if job.is_json {
@@ -109,6 +112,9 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
             "the export lacks attachments; repeat it into another folder while a member that has them is online".into(),
         ));
     }
+    if export.has_gap {
+        return Err(CtlError::Failed("the export may lack messages, which this node cannot read".into()));
+    }
     Ok(())
 }
 
@@ -123,6 +129,7 @@ impl Export {
             create(&path).and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(failed)?;
         let mut lengths = Vec::new();
         loop {
+            self.has_gap |= page.has("gap");
             let mut lines = String::new();
             for message in messages_oldest_first(&page) {
                 lines += &self.line(message)?.line();

@@ -120,6 +120,10 @@ fn join(mut pages: Vec<ReceivedLine>, count: usize) -> ReceivedLine {
         }
     }
     let mut value = pages.pop().map_or(JsonValue::Null, |oldest| oldest.value);
+    if let Some(page) = pages.iter().find(|page| page.value.has("gap")) {
+        set(&mut value, "gap", Some(true.into()));
+        set(&mut value, "notes", Some(page.value.list("notes").to_vec().into()));
+    }
     set(&mut value, "messages", Some(messages.into()));
     set(&mut value, "large", if large.is_empty() { None } else { Some(large.into()) });
     ReceivedLine { line: encode(&value), value }

@@ -141,7 +141,8 @@ fn format_history(messages: &[Message], style: Style<'_>) -> Option<String> {
     });
     let room = shown.first()?.room.clone();
     let hidden = total_count - shown.len();
-    let mut text = style.answer(&AnswerContext::history(), Answer::History(room.clone(), shown));
+    let answer = Answer::History { room: room.clone(), messages: shown, has_gap: false };
+    let mut text = style.answer(&AnswerContext::history(), answer);
     if features::HAS_EDITING && style.is_terminal && hidden > 0 {
         text += &format!(
             "\n* {hidden} or more earlier lines are not shown: /history --count {HISTORY_SHOWN_MOST} {room}"

@@ -18,6 +18,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 pub(crate) mod undelivered;
+pub(crate) mod unreadable;
 
 use libp2p::PeerId;
 
@@ -84,6 +85,8 @@ pub(crate) struct Ledger {
     pub(crate) disk_floors: Floors,
     /// The floors of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,
+    /// The fetched messages that this node could not read.
+    pub(crate) unreadable: unreadable::Unreadable,
     /// Set while the history has yet to be searched for edits of deleted messages. It is the time at which
     /// that search has to begin, in the milliseconds that readers are shown as a message's time.
     pub(crate) edit_search_from_ms: Option<u64>,

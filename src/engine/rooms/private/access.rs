@@ -7,6 +7,7 @@
 
 mod amendment;
 mod applications;
+mod earlier_keys;
 mod forks;
 mod keeper_list;
 mod lending;
@@ -218,11 +219,15 @@ impl Access {
     pub fn open(data: &[u8], own: &Identity, ticket: Option<Ticket>) -> Result<Self, Denied> {
         let mut access =
             Access::open_verified(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
+        if let View::Member(view) = &mut access.view {
+            view.ring.keep_secrets(&view.state.older_secrets);
+        }
         access.review();
         Ok(access)
     }
 
-    /// Like [`Self::open`], for a notice whose signature is already verified. `data` is its encoding.
+    /// Like [`Self::open`], for a notice whose signature is already verified. `data` is its encoding. The
+    /// caller adds the notice's older secrets to the key ring.
     fn open_verified(
         notice: &Notice,
         data: Arc<[u8]>,
@@ -444,9 +449,8 @@ impl Access {
                         new.newcomers.insert(*peer, newcomer.clone());
                     }
                 }
-                // A notice has only the latest epochs, and perhaps only one of two that owners began
-                // concurrently.
-                new.ring.inherit(&mut old.ring);
+                // A notice may have only one of two epochs that owners began concurrently.
+                new.ring.inherit(&new.state.older_secrets, &mut old.ring);
                 // The replaced notice becomes a fork. `review` drops it again if it adds nothing.
                 new.forks.push(Fork {
                     notice: self.notice.clone(),
@@ -475,18 +479,6 @@ impl Access {
         self.review();
         if let View::Member(view) = &mut self.view {
             view.forks.truncate(limits::FORKS);
-        }
-    }
-
-    /// Returns the secrets of the earlier epochs that the notice lacks, for the file of private rooms.
-    pub(super) fn old_secrets(&self) -> Vec<u8> {
-        self.member_view().map(|view| view.ring.encode_unlisted(&view.state.past_secrets)).unwrap_or_default()
-    }
-
-    /// Restores the secrets that [`Self::old_secrets`] has returned.
-    pub(super) fn restore_secrets(&mut self, secrets: &[u8]) {
-        if let View::Member(view) = &mut self.view {
-            view.ring.restore(secrets);
         }
     }
 

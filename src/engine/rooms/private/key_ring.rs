@@ -1,14 +1,16 @@
 //! The keys with which a member reads a private room.
 //!
-//! The room's notice lists only the latest epochs. The key ring also keeps older ones, so that the history
-//! stays readable, and those that neighbours have lent.
+//! The key ring collects the keys of all notices that the member has seen, so that the history stays
+//! readable. It keeps them apart from those that neighbours have lent.
+
+use std::collections::VecDeque;
 
 use super::{Frame, epoch::Epoch, limits};
 
 /// The keys of the current epoch and of earlier ones.
 pub(super) struct KeyRing {
     current: Epoch,
-    /// The earlier epochs, latest first.
+    /// The earlier epochs that an owner has signed. A full ring drops the last ones.
     past: Vec<Epoch>,
     /// The epochs that only a neighbour has vouched for. `access/lending.rs` says what they may be used for.
     borrowed: Vec<Epoch>,
@@ -61,30 +63,56 @@ impl KeyRing {
         self.borrowed.iter().flat_map(Epoch::secret).copied().collect()
     }
 
-    /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no
-    /// duplicates.
-    pub(super) fn keep(&mut self, epochs: Vec<Epoch>) {
-        let unknown = epochs.into_iter().filter(|epoch| !self.has(epoch.secret()));
-        let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();
-        self.past.extend(unknown);
+    /// Appends the unknown `epochs`, until the ring is full.
+    pub(super) fn keep(&mut self, epochs: impl IntoIterator<Item = Epoch>) {
+        for epoch in epochs {
+            if self.accepts(epoch.secret()) {
+                self.past.push(epoch);
+            }
+        }
     }
 
-    /// Adds the epochs of the ring that this one replaces.
-    pub(super) fn inherit(&mut self, old: &mut KeyRing) {
-        self.keep(Epoch::new(old.current.secret()).into_iter().collect());
-        self.keep(std::mem::take(&mut old.past));
+    /// Like [`Self::keep`], for concatenated secrets.
+    pub(super) fn keep_secrets(&mut self, secrets: &[u8]) {
+        self.keep_reusing(secrets, &mut VecDeque::new());
+    }
+
+    /// Adds the `older_secrets` of this ring's notice, and then the epochs of the ring that this one replaces.
+    pub(super) fn inherit(&mut self, older_secrets: &[u8], old: &mut KeyRing) {
+        let mut rest = VecDeque::from(std::mem::take(&mut old.past));
+        self.keep_reusing(older_secrets, &mut rest);
+        self.keep_secrets(old.current.secret());
+        self.keep(rest);
         self.borrowed = std::mem::take(&mut old.borrowed);
     }
 
-    /// Returns the concatenated secrets of the earlier epochs, latest first, except the secrets in `listed`.
+    /// Moves the epochs with these IDs to the front, so that this ring and its notices drop them last.
+    pub(super) fn prefer(&mut self, key_ids: &[u32]) {
+        let mut others: Vec<Epoch> =
+            self.past.extract_if(.., |epoch| !key_ids.contains(&epoch.key_id())).collect();
+        self.past.append(&mut others);
+    }
+
+    /// Returns the concatenated secrets of the earlier epochs that an owner has signed, except those in `listed`.
     pub(super) fn encode_unlisted(&self, listed: &[Vec<u8>]) -> Vec<u8> {
         let is_unlisted = |secret: &&[u8; 32]| !listed.iter().any(|listed| listed == *secret);
         self.past.iter().map(Epoch::secret).filter(is_unlisted).flatten().copied().collect()
     }
 
-    /// Adds the epochs that [`Self::encode_unlisted`] has encoded.
-    pub(super) fn restore(&mut self, secrets: &[u8]) {
-        self.keep(secrets.as_chunks().0.iter().filter_map(|secret| Epoch::new(secret).ok()).collect());
+    /// Like [`Self::keep_secrets`], but takes the epochs from `derived` if it has them. Deriving a thousand of
+    /// them for each notice would take a router seconds.
+    fn keep_reusing(&mut self, secrets: &[u8], derived: &mut VecDeque<Epoch>) {
+        for secret in secrets.as_chunks::<32>().0 {
+            if self.accepts(secret) {
+                let position = derived.iter().position(|epoch| epoch.secret() == secret);
+                let reused = position.and_then(|position| derived.remove(position));
+                self.past.extend(reused.or_else(|| Epoch::new(secret).ok()));
+            }
+        }
+    }
+
+    fn accepts(&self, secret: &[u8]) -> bool {
+        self.past.len() < limits::KEPT_EPOCHS && !self.has(secret)
     }
 }
 
@@ -100,8 +128,24 @@ mod tests {
     #[test]
     fn a_new_ring_inherits_each_epoch_once() {
         let mut new = ring(4, &[3]);
-        new.inherit(&mut ring(2, &[3, 1]));
-        assert!(new.iter().map(|epoch| epoch.secret()[0]).eq([4, 3, 2, 1]));
+        new.inherit([[5; 32], [1; 32], [5; 32], [4; 32]].as_flattened(), &mut ring(2, &[3, 1, 0]));
+        assert!(new.iter().map(|epoch| epoch.secret()[0]).eq([4, 3, 5, 1, 2, 0]));
+    }
+
+    #[test]
+    fn a_preferred_key_outlasts_any_number_of_others() {
+        let mut old = ring(2, &[3, 1]);
+        let needed = Epoch::new(&[1; 32]).expect("a key").key_id();
+        for current in 4..7 {
+            old.prefer(&[needed]);
+            let mut others = vec![0; limits::OLDER_SECRET_BYTES];
+            fastrand::Rng::with_seed(current.into()).fill(&mut others);
+            let mut new = ring(current, &[]);
+            new.inherit(&others, &mut old);
+            old = new;
+        }
+        assert_eq!(old.earlier().count(), limits::KEPT_EPOCHS);
+        assert_eq!([1, 3].map(|byte| old.has(&[byte; 32])), [true, false]);
     }
 
     #[test]
@@ -109,7 +153,7 @@ mod tests {
         let stored = ring(4, &[3, 2, 1]).encode_unlisted(&[vec![3; 32]]);
         assert_eq!(stored, [[2; 32], [1; 32]].concat());
         let mut restored = ring(4, &[3]);
-        restored.restore(&stored);
+        restored.keep_secrets(&stored);
         assert!(restored.iter().map(|epoch| epoch.secret()[0]).eq([4, 3, 2, 1]));
     }
 }

@@ -14,12 +14,16 @@ pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
 /// Maximum bytes of a notice: enough for the maximum numbers of members, invitations and epochs.
 pub(crate) const NOTICE_BYTES: usize = 96 * 1024;
 
-/// Maximum number of earlier epochs whose keys a notice has, so that a newcomer can read their messages.
+/// Maximum number of the latest epochs whose keys even the fullest notice has. Forks are merged by these.
 pub(crate) const PRIVATE_EPOCHS: usize = 32;
 
 /// Maximum number of earlier epochs whose keys a member keeps, since its history stays encrypted. It allows a
 /// new key each week for 39 years. Each takes 32 bytes of the file, and about 500 of memory.
 pub(crate) const KEPT_EPOCHS: usize = 2048;
+
+/// Maximum bytes of the further keys in a notice. They are half of those that a member keeps, so that a
+/// notice cannot displace the keys that only this member needs.
+pub(crate) const OLDER_SECRET_BYTES: usize = 32 * KEPT_EPOCHS / 2;
 
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
 pub(crate) const PRIVATE_ROOMS: usize = 2 * ROOMS;

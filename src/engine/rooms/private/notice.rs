@@ -23,6 +23,7 @@
 //!   bytes code_key                  = 8;
 //!   bytes lineage                   = 9;
 //!   bytes keeper_signature          = 10;
+//!   bytes older_secrets             = 11;
 //! }
 //! ```
 
@@ -52,6 +53,9 @@ const DOMAIN: &[u8] = b"warren-notice:";
 
 /// Dummy boxes are added until their number is a multiple of this, to obscure the number of members.
 const BOX_COUNT_MULTIPLE: usize = 8;
+
+/// Maximum bytes of a notice beside its boxes and its encoded state.
+pub(super) const HEADER_BYTES: usize = 192;
 
 /// The `seal_key` of an invitation that [needs an owner](InvitationEntry::needs_owner). Nothing can be
 /// encrypted to this key, so no owner can give such an invitation a box.
@@ -90,7 +94,7 @@ pub(super) struct State {
     /// The invitations, including closed ones, sorted by signing key.
     #[prost(message, repeated, tag = "3")]
     pub(super) invitations: Vec<InvitationEntry>,
-    /// The secrets of earlier epochs, the latest first.
+    /// The secrets of the latest earlier epochs, the latest first.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub(super) past_secrets: Vec<Vec<u8>>,
     /// The one-time X25519 public key for `boxes`.
@@ -112,6 +116,10 @@ pub(super) struct State {
     /// The owners' signature of [`Self::keeper_list`], or empty if the room has no keeper.
     #[prost(bytes = "vec", tag = "10")]
     pub(super) keeper_signature: Vec<u8>,
+    /// The concatenated secrets of the earlier epochs that `past_secrets` lacks, the most needed first. They
+    /// take the space that the rest of the notice leaves.
+    #[prost(bytes = "vec", tag = "11")]
+    pub(super) older_secrets: Vec<u8>,
 }
 
 /// The entry of one device in a notice.
@@ -254,6 +262,7 @@ impl Notice {
             invitation.signing_key.len() == 32 && is_valid(&invitation.seal_key, &invitation.name)
         });
         state.past_secrets.retain(|secret| secret.len() == 32);
+        state.older_secrets.truncate(limits::OLDER_SECRET_BYTES);
         Some(state)
     }
 }
@@ -295,6 +304,7 @@ impl Draft<'_> {
             let message = State::keeper_list_message(&sender, &state.keeper_list());
             state.keeper_signature = owners_keypair.sign(&message)?;
         }
+        state.fit_older_secrets(HEADER_BYTES + outer_boxes.len() * BOX_BYTES);
 
         let mut notice = Notice {
             room: room.to_vec(),
@@ -500,7 +510,14 @@ impl State {
         }
     }
 
-    /// Returns the earlier epochs, latest first.
+    /// Drops the older secrets for which a notice with `other_bytes` beside this state has no space.
+    fn fit_older_secrets(&mut self, other_bytes: usize) {
+        self.older_secrets.truncate(limits::OLDER_SECRET_BYTES);
+        let excess = (other_bytes + self.encoded_len()).saturating_sub(limits::NOTICE_BYTES);
+        self.older_secrets.truncate(self.older_secrets.len().saturating_sub(excess.next_multiple_of(32)));
+    }
+
+    /// Returns the epochs of `past_secrets`, latest first.
     pub(super) fn past_epochs(&self) -> Vec<Epoch> {
         let secrets = self.past_secrets.iter().take(limits::PRIVATE_EPOCHS);
         secrets.filter_map(|secret| Epoch::new(&secret.as_slice().try_into().ok()?).ok()).collect()

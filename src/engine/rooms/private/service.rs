@@ -197,6 +197,21 @@ impl PrivateRooms {
         Ok(self.get(room).ok_or(OpenError::Unreadable)?.read_borrowed(Frame::read(data)?)?)
     }
 
+    /// Whether this node cannot open a stored message for want of its key. A keeper needs no keys.
+    pub(crate) fn has_lost_key(&self, room: &Room, data: &[u8]) -> bool {
+        self.known(room)
+            .is_some_and(|known| known.last_access().is_none_or(|access| access.has_lost_key(data)))
+    }
+
+    /// See [`Access::prefer_keys_of`].
+    pub(crate) fn prefer_keys_of(&mut self, room: &Room, frames: &mut dyn Iterator<Item = &[u8]>) {
+        if features::PRIVATE.is_built
+            && let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room)
+        {
+            access.prefer_keys_of(frames);
+        }
+    }
+
     /// Adopts the keys that a neighbour has lent along with its messages.
     pub(crate) fn borrow_keys(&mut self, room: &Room, encoded: &[u8]) {
         if features::PRIVATE.is_built

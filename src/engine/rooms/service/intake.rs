@@ -37,9 +37,6 @@ pub(super) struct Intake {
     replay: Replay,
     /// The messages that were already shown in plain rooms, which carry bare text instead of envelopes.
     plain_seen: Seen,
-    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
-    /// owners' next notice, which may bring the key.
-    rooms_with_unreadable: Vec<Room>,
 }
 
 /// How a message reached this node.

@@ -239,8 +239,6 @@ impl Rooms {
         self.say_goodbye(room, cx);
         self.shared.membership.leave(room, &self.shared.clocks, cx);
         self.shared.log.on_left(room, self.shared.clocks.now());
-        // Clear the note that a message fetched from a neighbour could not be read.
-        self.intake.take_unreadable_flag(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
         self.outbound.with(|outbound| outbound.on_left(room));

@@ -50,6 +50,8 @@ struct Listing {
     oldest_ms: u64,
     /// Whether the page is full, or the history has no earlier entry.
     is_complete: bool,
+    /// Whether a part of the history could not be read.
+    has_gap: bool,
 }
 
 impl Rooms {
@@ -69,8 +71,8 @@ impl Rooms {
         };
         shared.want_history(&room);
         if !shared.log.has_disk() {
-            let messages = latest_in_memory(&room, before, limit, wanted, shared);
-            return reply(&answer, Ok(Answer::History(room, messages)));
+            let listing = latest_in_memory(&room, before, limit, wanted, shared);
+            return reply(&answer, Ok(listing.into_answer(&room, shared)));
         }
         let listing = new_listing(before, limit, wanted, shared);
         let max_retained_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
@@ -84,7 +86,7 @@ impl Rooms {
         let paging = Paging { has_attachments: false, is_exact: true };
         for room in shared.membership.joined().names() {
             for message in
-                latest_in_memory(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared)
+                latest_in_memory(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared).finish()
             {
                 if let Some(author) = &message.author {
                     visit(author, message.nick.as_ref());
@@ -111,17 +113,17 @@ async fn list(task: Task, mut listing: Listing, max_retained_bytes: usize) -> Re
         };
         listing = task.with(move |room, rooms| listing.with_entries(room, &found, &rooms.shared)).await;
     }
-    Ok(Answer::History(task.room, listing.finish()))
+    Ok(task.with(move |room, rooms| listing.into_answer(room, &rooms.shared)).await)
 }
 
-/// Returns the latest messages in memory from before a time, the oldest first.
+/// Lists the latest messages in memory from before a time.
 fn latest_in_memory(
     room: &Room,
     before: Option<u64>,
     limit: usize,
     wanted: (&Earlier, Paging),
     shared: &Shared,
-) -> Vec<Message> {
+) -> Listing {
     let history = shared.log.history();
     let mut listing = new_listing(before, limit, wanted, shared);
     while !listing.is_complete {
@@ -131,7 +133,7 @@ fn latest_in_memory(
         };
         listing = listing.with_entries(room, &found, shared);
     }
-    listing.finish()
+    listing
 }
 
 /// Creates an empty listing of the messages before a time.
@@ -154,6 +156,7 @@ fn new_listing(
         counted_messages: 0,
         oldest_ms: u64::MAX,
         is_complete: false,
+        has_gap: false,
     }
 }
 
@@ -161,6 +164,7 @@ impl Listing {
     /// Adds the answer to the listing's query.
     fn with_entries(mut self, room: &Room, found: &Found, shared: &Shared) -> Self {
         self.is_complete = found.continues_at.is_none();
+        self.has_gap |= found.is_disk_unreadable;
         for entry in &found.entries {
             self.before = entry.page_key();
             // Retained values are listed even if their entry has expired.
@@ -169,6 +173,7 @@ impl Listing {
             {
                 continue;
             }
+            self.has_gap |= shared.has_lost_key(room, entry);
             for message in
                 messages_of(room, entry, &self.wanted, self.has_attachments, shared).into_iter().rev()
             {
@@ -179,6 +184,16 @@ impl Listing {
             }
         }
         self
+    }
+
+    /// Returns the answer of a complete listing. A page that is not full reaches back to the beginning.
+    fn into_answer(self, room: &Room, shared: &Shared) -> Answer {
+        let start_ms = if self.counted_messages < self.limit { 0 } else { self.oldest_ms };
+        let lacks_any = match self.wanted {
+            Earlier::Retained(_) => shared.lacks_values(room),
+            _ => shared.lacks_messages_since(room, Timestamp::from_ms(start_ms.min(Timestamp::END.ms()))),
+        };
+        Answer::History { room: room.clone(), has_gap: self.has_gap || lacks_any, messages: self.finish() }
     }
 
     /// Returns the messages of a complete listing, the oldest first.

@@ -104,6 +104,9 @@ impl Rooms {
         let pattern = filter.as_ref().filter(|filter| !filter.is_hint).map(|filter| filter.pattern().clone());
         let mut feed =
             Feed::follow(room.clone(), start_point, filter, walk, state.order.ledger.counts.length);
+        if is_behind || wants_retained {
+            feed.first_gap = shared.first_gap_for(&feed);
+        }
         if shared.membership.leaf(&room).is_some() {
             // A leaf reaches the room only through one member, its hub. So it has no neighbour to fetch from,
             // and the hub does not repeat what an earlier start of the leaf has acknowledged.

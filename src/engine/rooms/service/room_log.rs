@@ -14,6 +14,7 @@ mod returning;
 mod rooms;
 mod store;
 mod undelivered;
+mod unreadable;
 mod values;
 
 use std::{collections::VecDeque, time::Instant};
@@ -492,6 +493,7 @@ impl RoomLog {
         let steady = clocks.steady();
         let cutoff = steady - millis(self.keep().age);
         let confirmed = clocks.hybrid().is_confirmed().then(|| clocks.time());
+        self.expire_unreadable(steady);
         self.review_undelivered(cutoff, clocks);
         let records =
             Vec::from_iter(self.ledgers().map(|(room, ledger)| (room.clone(), ledger.undelivered.clone())));

@@ -4,7 +4,7 @@
 
 use super::{Rooms, presentation::messages_of, shared::Shared};
 use crate::{
-    base::model::{Room, cursor::author_of, words::Words},
+    base::model::{Room, Timestamp, cursor::author_of, words::Words},
     engine::{
         api::{
             Answer, AnswerSender, Earlier, Refusal, reply,
@@ -60,6 +60,8 @@ impl Rooms {
 /// history.
 fn scan_page(room: &Room, search: &mut Search, found: &Found, shared: &Shared) -> Option<Bookmark> {
     let mut next = search.next?;
+    search.has_gap |= shared.lacks_messages_since(room, Timestamp::default())
+        || found.entries.iter().any(|entry| shared.has_lost_key(room, entry));
     let muted: Vec<_> = shared.membership.moderation().muted().map(author_of).collect();
     for entry in &found.entries {
         if !muted.contains(&entry.author())

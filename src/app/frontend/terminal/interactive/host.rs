@@ -154,7 +154,7 @@ impl Host<'_> {
             let page = Paging { has_attachments: true, is_exact: true };
             // Request one more than is shown, so that the terminal can report that there are earlier lines.
             let limit = limits::HISTORY_JOINED + 1;
-            let Ok((room, messages)) = node.history(room, limit, Earlier::Conversation, page).await else {
+            let Ok((room, messages, _)) = node.history(room, limit, Earlier::Conversation, page).await else {
                 continue;
             };
             let last_written_ms =

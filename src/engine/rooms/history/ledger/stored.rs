@@ -44,6 +44,8 @@ struct State {
     has_left: bool,
     #[prost(fixed64, repeated, tag = "9")]
     run_order: Vec<u64>,
+    #[prost(message, optional, tag = "21")]
+    unreadable: Option<super::unreadable::Unreadable>,
     #[prost(uint64, optional, tag = "10")]
     edit_search_from_ms: Option<u64>,
     #[prost(sint64, optional, tag = "11")]
@@ -108,6 +110,7 @@ impl Ledger {
         let mut ledger = Ledger {
             run_order: RunOrder::restore(&state.run_order, &ledger.beginnings()),
             edit_search_from_ms: state.edit_search_from_ms,
+            unreadable: state.unreadable.unwrap_or_else(super::unreadable::Unreadable::unrecorded),
             counts,
             joined,
             queued: state.queued,
@@ -152,6 +155,9 @@ impl Ledger {
         {
             if let Some(undelivered) = &mut state.undelivered {
                 undelivered.shift(by);
+            }
+            if let Some(unreadable) = &mut state.unreadable {
+                unreadable.shift(by);
             }
             let [joined, queued_since] = [state.joined, state.queued_since].map(|time| Some(time? + by));
             *bytes = State { joined, queued_since, ..state }.encode_to_vec();
@@ -209,6 +215,7 @@ impl Ledger {
         self.joined = self.joined.or(later.joined);
         self.edit_search_from_ms =
             self.edit_search_from_ms.into_iter().chain(later.edit_search_from_ms).min();
+        self.unreadable.append(&later.unreadable);
         self.is_ending = later.is_ending;
     }
 
@@ -245,6 +252,7 @@ impl Ledger {
             has_left: self.is_ending,
             run_order: self.run_order.encode(&self.beginnings()),
             edit_search_from_ms: self.edit_search_from_ms,
+            unreadable: Some(self.unreadable.clone()),
         };
         if let Some(mask) = mask {
             state.leaf_links.apply_mask(mask);

@@ -448,7 +448,8 @@ impl Amendment<'_> {
         let has_changes = is_succession
             || !view.forks.is_empty()
             || !state.is_equivalent(&view.state)
-            || view.lacks_code(&lineage);
+            || view.lacks_code(&lineage)
+            || access.has_keys_to_list();
         if !has_changes {
             return Ok(None);
         }
@@ -462,6 +463,7 @@ impl Amendment<'_> {
             state.past_secrets.insert(0, view.ring.current().secret().to_vec());
         }
         state.past_secrets.truncate(limits::PRIVATE_EPOCHS);
+        state.older_secrets = view.ring.encode_unlisted(&state.past_secrets);
         // Each owners' key counts epochs from 0, so that nobody can use up the numbers of its successor.
         let previous_epoch = if is_succession { 0 } else { access.revision.epoch };
         let epoch = previous_epoch.checked_add(u32::from(needs_new_key)).ok_or(FrameError::Key)?;

@@ -17,7 +17,6 @@ use super::{Access, Denied, MemberView, Update, View, is_secret_of};
 use crate::{
     base::{flat::FlatMap, hash::sha256},
     engine::rooms::private::{
-        Frame,
         boxes::BoxContent,
         epoch::Epoch,
         keys::{Identity, KeyBytes, PartyKeys, signer},
@@ -77,13 +76,6 @@ impl Access {
 
     pub(crate) fn has_forks(&self) -> bool {
         !self.forks().is_empty()
-    }
-
-    /// Whether the frame (encrypted message) in `data` has a key that no notice has brought. A merge may yet bring
-    /// that key, or the frame's author may lend it.
-    pub(crate) fn has_unknown_key(&self, data: &[u8]) -> bool {
-        let (Some(view), Ok(frame)) = (self.member_view(), Frame::read(data)) else { return false };
-        !view.ring.iter().any(|epoch| epoch.is_claimed_by(&frame))
     }
 
     /// Adds a notice that has lost against the current one as a fork.
@@ -331,6 +323,10 @@ impl Access {
             let mut epochs = fork.state.past_epochs();
             epochs.extend(Epoch::new(&fork.secret));
             view.ring.keep(epochs);
+            // A fork under another key may be a thief's, which must not fill the ring.
+            if fork.signer == self.owners_key {
+                view.ring.keep_secrets(&fork.state.older_secrets);
+            }
             view.forks.push(fork);
             self.review();
         }

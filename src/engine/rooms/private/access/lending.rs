@@ -1,5 +1,5 @@
-//! Lends the keys of earlier epochs along with the messages that need them. A notice lists only the latest
-//! epochs, but a queue, a retained value or a chat that is kept for ever can be older.
+//! Lends the keys of earlier epochs along with the messages that need them. That serves for the keys that
+//! [the notice](super::earlier_keys) lacks, and for nodes of 0.7, which read only its `past_secrets`.
 //!
 //! No owner has signed a *borrowed* key. A member of two rooms could lend the key of the other room, and
 //! replay that room's messages here. So a message under a borrowed key counts only if its author or an owner
@@ -116,7 +116,7 @@ impl Access {
 }
 
 impl MemberView {
-    /// Whether the current notice has the key of an earlier epoch.
+    /// Whether each member finds the key of an earlier epoch in the current notice.
     fn is_listed(&self, epoch: &Epoch) -> bool {
         self.state.past_secrets.iter().any(|secret| secret == epoch.secret())
     }

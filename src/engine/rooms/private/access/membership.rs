@@ -199,8 +199,15 @@ impl Access {
         !was_too_late && !invitation.needs_owner()
     }
 
+    /// Whether a peer may have been a member at `time`, by an entry or an invitation that the roster has
+    /// dropped since. [`Self::admitted`] then refuses its message, since anybody with an old key could claim that.
+    pub(crate) fn may_have_forgotten(&self, peer: &PeerId, time: Timestamp) -> bool {
+        let Some(roster) = self.member_view().map(MemberView::roster) else { return false };
+        roster.entry_of(peer).is_none() && time.bits() <= roster.forgotten_until
+    }
+
     /// Whether this node is an owner and should issue a new notice: to list or name members, close or limit
-    /// invitations, merge forks, or add the recovery code. `time` is in seconds since 1970.
+    /// invitations, merge forks, or add the recovery code or earlier keys. `time` is in seconds since 1970.
     pub fn is_untidy(&self, time: u32) -> bool {
         let Some(view) = self.member_view().filter(|view| view.owners_secret.is_some()) else { return false };
         let has_newcomers = view.awaiting_listing().next().is_some();
@@ -213,6 +220,7 @@ impl Access {
             || has_unnamed_members
             || view.lacks_code(&self.lineage)
             || self.admits_many_owners()
+            || self.has_keys_to_list()
     }
 
     /// Whether an open invitation can make any number of owners. The next notice limits it to one.

@@ -371,20 +371,69 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
     assert_eq!(secret(&access, &owner, With::Peer(guest.peer)), None);
 }
 
+fn change_key(owner: &Identity, access: &mut Access) {
+    let secret = access.invitation(Role::Member, TIME).expect("an owner");
+    change(owner, access, &Change::Invite(secret));
+    change(owner, access, &Change::Revoke { keepers: false });
+}
+
+/// Issues the current state again after an edit.
+fn reissue(owner: &Identity, access: &mut Access, edit: impl FnOnce(&mut State)) {
+    let view = access.member_view().expect("a member");
+    let mut state = view.state.clone();
+    edit(&mut state);
+    let draft = Draft {
+        room: &access.id,
+        epoch: access.revision.epoch,
+        time: access.after_revision(TIME),
+        secret: view.ring.current().secret(),
+        owners_secret: view.owners_secret.as_ref().expect("an owner"),
+        state,
+    };
+    assert_eq!(access.update(&draft.issue().expect("issues"), owner), Ok(Update::State));
+}
+
+/// Issues the current state again as 0.7 does, which knows no older secrets.
+fn drop_older_secrets(owner: &Identity, access: &mut Access) {
+    reissue(owner, access, |state| state.older_secrets.clear());
+}
+
+fn restarted(own: &Identity, access: Access) -> Access {
+    use crate::engine::rooms::private::{
+        known::{KnownRoom, RoomStatus},
+        known_rooms::KnownRooms,
+        stored,
+    };
+
+    let mut rooms = KnownRooms::default();
+    rooms.insert("den".parse().expect("a name"), KnownRoom::new(RoomStatus::Open(Box::new(access))));
+    stored::decode(&stored::encode(&rooms), own).rooms.into_readable().pop().expect("the room")
+}
+
+/// Counts the frames that a member accepts from any neighbour.
+fn count_readable(access: &Access, frames: &[Vec<u8>]) -> usize {
+    frames
+        .iter()
+        .filter(|data| access.read(Frame::read(data).expect("valid"), Source::Neighbour).is_ok())
+        .count()
+}
+
 #[test]
 fn a_lent_key_opens_stored_frames_but_none_that_just_any_peer_sends() {
     let (owner, mut access) = found();
     let data = access.seal(TIME, true, b"old".to_vec()).expect("seals");
     for _ in 0..=limits::PRIVATE_EPOCHS {
-        let secret = access.invitation(Role::Member, TIME).expect("an owner");
-        change(&owner, &mut access, &Change::Invite(secret));
-        change(&owner, &mut access, &Change::Revoke { keepers: false });
+        change_key(&owner, &mut access);
     }
-    let mut member = invite(&owner, &mut access, Role::Member).1;
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    drop_older_secrets(&owner, &mut access);
+    let mut member = Access::open(access.notice(), &guest, opened.ticket).expect("invited");
     let lend = |lender: &Access, is_own: bool| lender.lend_keys(&mut [(&data[..], is_own)].into_iter());
     let frame = || Frame::read(&data).expect("valid");
     assert!(!found().1.borrow_keys(&lend(&access, true)), "a stranger cannot decrypt the keys");
+    assert!(member.has_lost_key(&data));
     assert!(member.borrow_keys(&lend(&access, false)));
+    assert!(!member.has_lost_key(&data) && member.has_unknown_key(&data));
     let sources = [Source::Memory, Source::Neighbour, Source::FormerTopic, Source::Topic];
     assert_eq!(sources.map(|source| member.read(frame(), source).is_ok()), [true, false, false, false]);
     assert_eq!(member.read_borrowed(frame()).expect("readable").envelope, b"old");
@@ -392,33 +441,51 @@ fn a_lent_key_opens_stored_frames_but_none_that_just_any_peer_sends() {
 }
 
 #[test]
-fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
-    use crate::engine::rooms::private::{
-        known::{KnownRoom, RoomStatus},
-        known_rooms::KnownRooms,
-        stored,
-    };
-
-    let (owner, mut access) = found();
-    let mut frames = Vec::new();
-    for _ in 0..limits::PRIVATE_EPOCHS + 3 {
-        frames.push(access.seal(TIME, true, b"old".to_vec()).expect("seals"));
-        let secret = access.invitation(Role::Member, TIME).expect("an owner");
-        change(&owner, &mut access, &Change::Invite(secret));
-        change(&owner, &mut access, &Change::Revoke { keepers: false });
+fn a_notice_opens_all_earlier_frames_of_its_room_and_no_others() {
+    for (seed, changes) in (0..).zip([1, 33, crate::tests::effort(70, 300)]) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let (owner, mut access) = found();
+        let (absent, mut returning) = invite(&owner, &mut access, Role::Member);
+        say(&returning, &absent, &mut access).expect("reads");
+        let other_room = found().1;
+        let foreign = [other_room.seal(TIME, true, b"foreign".to_vec()).expect("seals")];
+        // A lying member can lend any key to an owner.
+        access.restore_borrowed(other_room.member_view().expect("a member").ring.current().secret());
+        let mut frames = Vec::new();
+        for _ in 0..changes {
+            frames.push(access.seal(TIME, true, b"old".to_vec()).expect("seals"));
+            change_key(&owner, &mut access);
+            match random.u8(..10) {
+                0 => access = restarted(&owner, access),
+                1 => drop_older_secrets(&owner, &mut access),
+                _ => {}
+            }
+        }
+        let (guest, newcomer) = invite(&owner, &mut access, Role::Member);
+        assert_eq!(returning.update(access.notice(), &absent), Ok(Update::Key));
+        for (own, reader) in [(&guest, newcomer), (&absent, returning)] {
+            assert_eq!(count_readable(&reader, &frames), changes);
+            let reader = restarted(own, reader);
+            assert_eq!([&frames[..], &foreign].map(|frames| count_readable(&reader, frames)), [changes, 0]);
+        }
     }
-    let readable = |access: &Access| {
-        frames
-            .iter()
-            .filter(|data| access.read(Frame::read(data).expect("valid"), Source::Memory).is_ok())
-            .count()
-    };
-    assert_eq!(readable(&invite(&owner, &mut access, Role::Member).1), limits::PRIVATE_EPOCHS);
-    assert_eq!(access.old_secrets().len(), 3 * 32);
-    let mut rooms = KnownRooms::default();
-    rooms.insert("den".parse().expect("a name"), KnownRoom::new(RoomStatus::Open(Box::new(access))));
-    let rooms = stored::decode(&stored::encode(&rooms), &owner).rooms;
-    assert_eq!(rooms.into_readable().first().map(readable), Some(frames.len()));
+}
+
+#[test]
+fn an_owner_lists_the_keys_that_it_has_stored_as_far_as_the_notice_has_space() {
+    for (name_bytes, fits_all) in [(3, true), (limits::NOTICE_BYTES - 10_000, false)] {
+        let (owner, mut access) = found();
+        reissue(&owner, &mut access, |state| state.name = "n".repeat(name_bytes));
+        let mut secrets = vec![0; limits::OLDER_SECRET_BYTES + 32];
+        fastrand::Rng::with_seed(1).fill(&mut secrets);
+        access.restore_secrets(&secrets);
+        assert!(access.is_untidy(0));
+        let notice = change(&owner, &mut access, &Change::Tidy);
+        assert!(!access.is_untidy(0) && notice.len() <= limits::NOTICE_BYTES);
+        let listed = &access.member_view().expect("a member").state.older_secrets;
+        assert!(secrets.starts_with(listed) && listed.len() > 8000);
+        assert_eq!(listed.len() == limits::OLDER_SECRET_BYTES, fits_all);
+    }
 }
 
 #[test]

@@ -24,7 +24,10 @@ use crate::{
         rooms::{
             authors::AuthorRates,
             envelope::{self, Envelope, OpenError},
-            history::{Entry, Key, limits::HISTORY_PER_TURN, numbers, service::Ended},
+            history::{
+                Entry, Key, ledger::unreadable::UnreadableMessage, limits::HISTORY_PER_TURN, numbers,
+                service::Ended,
+            },
             limits,
             private::Source,
             service::{
@@ -73,6 +76,8 @@ pub(crate) struct Fetched {
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
+    /// Whether an envelope that readers miss was newly found to be unreadable.
+    pub(crate) has_gap: bool,
     /// How much each author has sent within this exchange, for the rate limit.
     author_rates: AuthorRates,
     /// When each envelope was written, if the neighbour has reported its age.
@@ -108,6 +113,7 @@ impl Fetched {
             validated_count: 0,
             latest: latest.map_or_else(Timestamp::default, |(time, ..)| *time),
             has_news: false,
+            has_gap: false,
             datings: sorted.iter().map(|(.., dating)| *dating).collect(),
             exchange_duration: millis(clocks.now() - ended.began),
             author_rates: AuthorRates::default(),
@@ -160,11 +166,6 @@ impl Intake {
         }
     }
 
-    /// Whether a fetched message of a room was unreadable since the last call.
-    pub(crate) fn take_unreadable_flag(&mut self, room: &Room) -> bool {
-        self.rooms_with_unreadable.extract_if(.., |other| other == room).count() > 0
-    }
-
     /// Validates the next message that a neighbour has sent, stores it and batches it. Returns whether it is
     /// new.
     ///
@@ -182,6 +183,7 @@ impl Intake {
             validated_count,
             datings,
             exchange_duration,
+            has_gap,
             ..
         } = fetched;
         let data = &envelopes[*validated_count];
@@ -194,22 +196,25 @@ impl Intake {
         }
 
         let has_age = reported_dating.is_some();
-        let Verified { envelope, is_retained_only } =
-            match open_fetched(room, (id, data), peer, has_age, shared, cx) {
-                Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
-                // The message is known or out of range, or has no messages.
-                Ok(_) => return Ok(false),
-                // An honest neighbour may not recognise weak keys, or may read messages that this node
-                // cannot.
-                Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                    self.note_unreadable(room, data, peer, has_age, shared);
-                    return Ok(false);
-                }
-                Err(error) => {
-                    count_invalid(&error, cx);
-                    return Err(error);
-                }
-            };
+        let opened = open_fetched(room, (id, data), peer, has_age, shared, cx);
+        if opened.is_ok() {
+            note_readable(room, &id, shared);
+        }
+        let Verified { envelope, is_retained_only } = match opened {
+            Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
+            // The message is known or out of range, or has no messages.
+            Ok(_) => return Ok(false),
+            // An honest neighbour may not recognise weak keys, or may read messages that this node
+            // cannot.
+            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                *has_gap |= note_unreadable(room, (id, data), peer, has_age, shared);
+                return Ok(false);
+            }
+            Err(error) => {
+                count_invalid(&error, cx);
+                return Err(error);
+            }
+        };
         if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
             return Ok(false);
         }
@@ -247,24 +252,53 @@ impl Intake {
         let source = Fetch::new(&batch, peer, window, *exchange_duration, was_live, shared);
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
+}
 
-    /// Records a fetched message that this node cannot read now. A later notice may bring the key.
-    fn note_unreadable(
-        &mut self,
-        room: &Room,
-        data: &[u8],
-        peer: &PeerId,
-        is_by_numbers: bool,
-        shared: &mut Shared,
-    ) {
-        if !self.rooms_with_unreadable.contains(room) {
-            self.rooms_with_unreadable.push(room.clone());
+/// Records a fetched message that this node cannot read now. A later notice may bring the key. Returns whether
+/// readers have a new gap.
+fn note_unreadable(
+    room: &Room,
+    (id, data): (MessageId, &[u8]),
+    peer: &PeerId,
+    is_by_numbers: bool,
+    shared: &mut Shared,
+) -> bool {
+    if !features::PRIVATE.is_built {
+        return false;
+    }
+    if let Some(record) = shared.log.unreadable_mut(room) {
+        record.awaits_notice = true;
+    }
+    let missed = missed_message(room, &id, data, shared);
+    // A neighbour that compares by numbers does not repeat the message, since the next exchange continues
+    // after it.
+    if !is_by_numbers {
+        store_unreadable_id(room, data, peer, shared);
+    }
+    missed.is_some_and(|message| shared.log.add_unreadable(room, message, shared.clocks.now()))
+}
+
+/// Describes an unreadable message if it may be genuine: this node lacks its key, or the roster has forgotten
+/// its author. Any other one is malformed or was written without permission, so readers miss nothing.
+fn missed_message(room: &Room, id: &MessageId, data: &[u8], shared: &Shared) -> Option<UnreadableMessage> {
+    let access = shared.membership.private().get(room)?;
+    let time = claimed_time(room, data, shared);
+    let has_unknown_key = access.has_unknown_key(data);
+    // A borrowed key opens the message, although this neighbour cannot vouch for it.
+    let (is_missed, may_be_retained) = match shared.membership.privacy().read(room, data, Source::Memory) {
+        Ok((message, _)) if shared.log.has_received_before(room, &message, id) => return None,
+        Ok((message, _)) => {
+            (has_unknown_key || access.may_have_forgotten(&message.author(), time), message.is_retained())
         }
-        // A neighbour that compares by numbers does not repeat the message, since the next exchange continues
-        // after it.
-        if !is_by_numbers {
-            store_unreadable_id(room, data, peer, shared);
-        }
+        Err(_) => (has_unknown_key, true),
+    };
+    is_missed.then(|| UnreadableMessage::new(id, time, may_be_retained, shared.clocks.steady()))
+}
+
+/// Records that a fetched message was readable, in case it was not so before.
+fn note_readable(room: &Room, id: &MessageId, shared: &mut Shared) {
+    if features::PRIVATE.is_built && shared.log.unreadable_mut(room).is_some_and(|record| record.remove(id)) {
+        shared.compare_from_start(room);
     }
 }
 

@@ -58,6 +58,8 @@ struct Step {
     query: Option<Query>,
     /// The number of values that were skipped because the disk could not be read.
     unreadable_count: u32,
+    /// The number of values that were skipped because this node has lost their keys.
+    keyless_count: u32,
 }
 
 /// Gives a reader some retained values, if it wants any. `loaded` is the answer to the latest
@@ -83,10 +85,10 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, loaded: &[Entry]
         }
         !queue.is_filled()
     };
-    let Step { mut walk, query, unreadable_count } =
+    let Step { mut walk, query, unreadable_count, keyless_count } =
         continue_walk(room, previous_walk, (loaded, max_bytes), &mut give, shared);
-    if unreadable_count > 0 {
-        push_gap(room, unreadable_count, queue);
+    if unreadable_count + keyless_count > 0 {
+        push_gap(room, unreadable_count + keyless_count, queue);
     }
     // After its first pass, the reader gets new values as they arrive, whether or not the node keeps them.
     let dropped = history.dropped_values(room);
@@ -225,6 +227,7 @@ fn continue_walk(
     // Counted in scanned entries. Decoding costs extra, and `FEED_BYTES` of payload use up a whole turn.
     let mut work = 0;
     let mut unreadable_count = 0;
+    let mut keyless_count = 0;
     for entry in history.retained_after(room, &walk.begin(history.serial)) {
         let mut wants_more = true;
         if walk.has(entry.serial, history.serial) {
@@ -234,9 +237,10 @@ fn continue_walk(
                     &mut rest.filter(|next| walk.has(next.serial, history.serial)),
                     max_bytes,
                 );
-                return Step { walk, query, unreadable_count };
+                return Step { walk, query, unreadable_count, keyless_count };
             };
             unreadable_count += u32::from(entry.is_shed());
+            keyless_count += u32::from(shared.has_lost_key(room, &entry));
             if let Some(mut batch) = presented_value(room, &entry, shared) {
                 if let Some(Content::Data(data)) = batch.message.as_mut().map(|message| &mut message.content)
                 {
@@ -250,9 +254,14 @@ fn continue_walk(
         walk.bookmark = Some((entry.time, entry.id));
         work += 1;
         if !wants_more || work > FEED_SCANS_PER_TURN {
-            return Step { walk, query: None, unreadable_count };
+            return Step { walk, query: None, unreadable_count, keyless_count };
         }
     }
     // The pass is complete. The next one begins with the values that have arrived during this one.
-    Step { walk: Walk { bookmark: None, from: Some(walk.until), ..walk }, query: None, unreadable_count }
+    Step {
+        walk: Walk { bookmark: None, from: Some(walk.until), ..walk },
+        query: None,
+        unreadable_count,
+        keyless_count,
+    }
 }

@@ -93,7 +93,7 @@ impl Part {
             Part::Lineage => &[Signer, Link, Bytes, Link, Number, Endorsement],
             Part::Link => &[Number, Signer, Signer, Number, Seal, Bytes],
             Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
-            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage, Bytes],
+            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage, Bytes, Seal],
             Part::Member => &[Peer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
             Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Number, Number],
             Part::Admission => &[Fixed32, Seal, Bytes],

@@ -1,0 +1,174 @@
+//! Records the messages that neighbours have sent, and that this node has dropped because it cannot read them.
+//!
+//! The run and the number of such a message are encrypted, so no hole in a run shows that it is missing.
+
+use crate::base::model::{MessageId, Timestamp, dating::Steady};
+
+/// Maximum number of recorded messages that may be retained, and likewise of the others, at 35 bytes each in
+/// every commit. The latest ones stand for all: once they are read, the neighbours are asked for the rest.
+const MAX_MESSAGES: usize = 16;
+
+/// What a room lacks because this node could not read it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Unreadable {
+    /// Whether any message was dropped since the latest notice, so that the next one may open it. That
+    /// includes messages that are no loss, such as those of a removed member.
+    #[prost(bool, tag = "1")]
+    pub(crate) awaits_notice: bool,
+    /// The messages that readers miss.
+    #[prost(message, repeated, tag = "2")]
+    messages: Vec<UnreadableMessage>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct UnreadableMessage {
+    /// The beginning of the message's ID.
+    #[prost(fixed64, tag = "1")]
+    id: u64,
+    /// The message's timestamp.
+    #[prost(fixed64, tag = "2")]
+    time: u64,
+    #[prost(bool, tag = "3")]
+    may_be_retained: bool,
+    /// When a neighbour last sent the message. Each exchange repeats a retained message.
+    #[prost(sint64, tag = "4")]
+    sent_at: Steady,
+}
+
+impl UnreadableMessage {
+    pub(crate) fn new(id: &MessageId, time: Timestamp, may_be_retained: bool, sent_at: Steady) -> Self {
+        UnreadableMessage { id: prefix(id), time: time.bits(), may_be_retained, sent_at }
+    }
+}
+
+impl Unreadable {
+    /// Returns the record for a history that was stored without one. Any message may have been dropped there, so the
+    /// neighbours are asked again.
+    pub(super) fn unrecorded() -> Self {
+        Unreadable { awaits_notice: true, messages: Vec::new() }
+    }
+
+    /// Records a dropped message. Returns whether the record is new.
+    pub(crate) fn add(&mut self, new: UnreadableMessage) -> bool {
+        if let Some(known) = self.messages.iter_mut().find(|known| known.id == new.id) {
+            known.sent_at = new.sent_at;
+            return false;
+        }
+        if self.count(new.may_be_retained) < MAX_MESSAGES {
+            self.messages.push(new);
+            return true;
+        }
+        let alike = self.messages.iter_mut().filter(|known| known.may_be_retained == new.may_be_retained);
+        let Some(earliest) = alike.min_by_key(|known| known.time) else { return false };
+        let is_later = new.time > earliest.time;
+        if is_later {
+            *earliest = new;
+        }
+        is_later
+    }
+
+    /// Forgets a message that this node has read. Returns whether it was the last one of its kind, which may have
+    /// stood for unrecorded ones.
+    pub(crate) fn remove(&mut self, id: &MessageId) -> bool {
+        let Some(at) = self.messages.iter().position(|known| known.id == prefix(id)) else { return false };
+        let removed = self.messages.swap_remove(at);
+        self.count(removed.may_be_retained) == 0
+    }
+
+    /// Forgets the messages that no neighbour has sent since `cutoff`. This node would have deleted them by now.
+    pub(crate) fn expire(&mut self, cutoff: Steady) {
+        self.messages.retain(|message| message.sent_at >= cutoff);
+    }
+
+    /// Whether a message from `start` on is missing.
+    pub(crate) fn has_since(&self, start: Timestamp) -> bool {
+        self.messages.iter().any(|message| message.time >= start.bits())
+    }
+
+    /// Whether a retained message may be missing.
+    pub(crate) fn may_have_retained(&self) -> bool {
+        self.count(true) > 0
+    }
+
+    /// Handles a notice. Returns whether it may have made a dropped message readable.
+    pub(crate) fn on_notice(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_notice) || !self.messages.is_empty()
+    }
+
+    /// Adds the record that the node has kept while its disk was away.
+    pub(super) fn append(&mut self, later: &Unreadable) {
+        self.awaits_notice |= later.awaits_notice;
+        for message in &later.messages {
+            self.add(*message);
+        }
+    }
+
+    /// Converts the record to a steady clock that is `by` milliseconds ahead.
+    pub(super) fn shift(&mut self, by: Steady) {
+        for message in &mut self.messages {
+            message.sent_at = message.sent_at.saturating_add(by);
+        }
+    }
+
+    fn count(&self, may_be_retained: bool) -> usize {
+        self.messages.iter().filter(|message| message.may_be_retained == may_be_retained).count()
+    }
+}
+
+fn prefix(id: &MessageId) -> u64 {
+    id.first_chunk().copied().map_or(0, u64::from_le_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The model is the plain list of the messages that are still dropped.
+    #[test]
+    fn the_record_answers_like_a_list_of_all_dropped_messages() {
+        for (seed, count) in (0..60).zip([1, 33, 300].into_iter().cycle()) {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut dropped: Vec<(MessageId, Timestamp, bool)> = (0..count)
+                .map(|_| {
+                    (
+                        std::array::from_fn(|_| random.u8(..)),
+                        Timestamp::from_ms(random.u64(..500)),
+                        random.bool(),
+                    )
+                })
+                .collect();
+            let mut record = Unreadable::default();
+            let mut must_compare = true;
+            loop {
+                if must_compare {
+                    for (id, time, may_be_retained) in &dropped {
+                        record.add(UnreadableMessage::new(id, *time, *may_be_retained, 0));
+                    }
+                    let start = Timestamp::from_ms(random.u64(..500));
+                    assert_eq!(record.has_since(start), dropped.iter().any(|(_, time, _)| *time >= start));
+                }
+                assert_eq!(record.has_since(Timestamp::default()), !dropped.is_empty());
+                assert_eq!(
+                    record.may_have_retained(),
+                    dropped.iter().any(|(.., may_be_retained)| *may_be_retained)
+                );
+                assert!(record.messages.len() <= 2 * MAX_MESSAGES);
+                if dropped.is_empty() {
+                    break;
+                }
+                must_compare = record.remove(&dropped.swap_remove(random.usize(..dropped.len())).0);
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_is_missing_for_as_long_as_a_neighbour_sends_it() {
+        let mut record = Unreadable::default();
+        let message = |sent_at| UnreadableMessage::new(&[1; _], Timestamp::from_ms(1), true, sent_at);
+        assert_eq!([10, 20].map(|sent_at| record.add(message(sent_at))), [true, false]);
+        record.expire(20);
+        assert!(record.may_have_retained());
+        record.expire(21);
+        assert!(!record.may_have_retained());
+    }
+}

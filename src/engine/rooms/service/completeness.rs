@@ -1,0 +1,65 @@
+//! Decides whether an answer from a room's history lacks messages that no hole in a run reveals: those that
+//! this node cannot read, and retained values for which it has no space. Readers, listings and searches all
+//! ask here, and report a gap of unknown size.
+
+use std::sync::Arc;
+
+use super::shared::Shared;
+use crate::{
+    base::{
+        features,
+        model::{Room, Timestamp},
+    },
+    engine::{
+        api::{Event, feed::Feed},
+        rooms::history::{Entry, ledger::unreadable::Unreadable},
+    },
+};
+
+impl Shared {
+    /// Whether this node has dropped an unreadable message from `start` on.
+    pub(super) fn lacks_messages_since(&self, room: &Room, start: Timestamp) -> bool {
+        features::PRIVATE.is_built && self.log.unreadable(room).is_some_and(|record| record.has_since(start))
+    }
+
+    /// Whether this node may have dropped a retained value, for any reason.
+    pub(super) fn lacks_values(&self, room: &Room) -> bool {
+        self.has_unreadable_values(room) || self.log.history().dropped_values(room).has_any
+    }
+
+    /// Whether an entry of the history has a message whose key this node no longer has.
+    pub(super) fn has_lost_key(&self, room: &Room, entry: &Entry) -> bool {
+        features::PRIVATE.is_built
+            && entry.data.as_ref().is_some_and(|data| self.membership.private().has_lost_key(room, data))
+    }
+
+    /// Returns the gap with which a follower of earlier messages begins, if it misses unreadable ones.
+    pub(super) fn first_gap_for(&self, feed: &Feed) -> Option<Box<Event>> {
+        self.misses_unreadable(feed, feed.wants_retained()).then(|| Box::new(unknown_gap(&feed.room)))
+    }
+
+    /// Reports a gap to the followers that miss the messages which an exchange has just found unreadable.
+    pub(super) fn report_unreadable(&self, room: &Room) {
+        self.membership.event_bus().each_reader(&mut |feeds, queue| {
+            for feed in feeds.iter().filter(|feed| feed.room == *room) {
+                if self.misses_unreadable(feed, feed.wants_retained() || queue.is_broker()) {
+                    queue.push_at(Arc::new(unknown_gap(room)), None);
+                }
+            }
+        });
+    }
+
+    fn misses_unreadable(&self, feed: &Feed, wants_retained: bool) -> bool {
+        let Some(start_point) = feed.start_point() else { return false };
+        self.lacks_messages_since(&feed.room, start_point.cursor.start)
+            || (wants_retained && self.has_unreadable_values(&feed.room))
+    }
+
+    fn has_unreadable_values(&self, room: &Room) -> bool {
+        features::PRIVATE.is_built && self.log.unreadable(room).is_some_and(Unreadable::may_have_retained)
+    }
+}
+
+fn unknown_gap(room: &Room) -> Event {
+    Event::Gap { room: room.clone(), peer: None, nick: None, count: 0, is_of_leaf: false }
+}
