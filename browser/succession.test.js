@@ -25,12 +25,12 @@ function link(kind, from, to, number = 0, room = ROOM) {
 }
 
 /** It lists ada as an owner, bob and eve, and has a box for bob's invitation. */
-function noticeOf(owner, epoch, removed, past = [], invitations = EMPTY, placeholderKey = undefined) {
+function noticeOf(owner, epoch, removed, past = [], further = EMPTY, placeholderKey = undefined) {
   const key = secretOf(owner, epoch), sender = agreement(hash(key)), invited = agreement(derive("warren-party", SEED, "seal")).key;
   const entry = (one) =>
     field(2, field(1, fromBase58(one.peer)), field(2, invited), [32, +(one === ada), 41], littleEndian(1, 8), [48, +(one === removed)]);
   const members = concat(...[ada, bob, eve].map(entry));
-  const state = concat(members, invitations, ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
+  const state = concat(members, further, ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
   const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
   const placeholder = placeholderKey && derive("warren-placeholder", placeholderKey, sender.key, 56);
   const boxes = field(6, placeholder ?? concat(box.slice(0, 8), cipher(box.slice(8)).encrypt(key)));
@@ -252,4 +252,27 @@ test("a guest that waits for an owner is refused only by a notice that lists pla
   };
   const own = signer(derive("warren-party", SEED, "sign")).key;
   assert.deepEqual([waitsAfter(1, own), waitsAfter(2, thief.key), waitsAfter(3, first.key)], [true, true, false]);
+});
+
+/** A line of ada under the key of an epoch. */
+function frameOf(epoch, ms) {
+  const time = BigInt(ms) << 16n, salt = new Uint8Array(16);
+  const keyFor = (...info) => derive("warren-epoch", secretOf(first, epoch), concat(...info)), { key, sign } = signer(keyFor("sign"));
+  const topic = base64url(key), letter = field(1, envelope.seal(ada, { topic, nick: "ada", time, kind: envelope.TEXT, text: "hi" }));
+  const sealed = cipher(keyFor("frame", bigEndian(time, 8), salt)).encrypt(concat(bigEndian(letter.length, 2), letter));
+  const signature = sign(concat("warren-frame:", topic, bigEndian(time, 8), salt, sealed, [0]));
+  return concat([9], littleEndian(time, 8), field(2, salt), field(3, sealed), field(4, signature), [45], key.slice(0, 4).reverse());
+}
+
+test("a line under an unknown key is a gap, until a notice has the key among its older ones", async () => {
+  for (const count of [1, 33, 100]) {
+    const { client, room, hear } = page(), events = new Events(client), now = Date.now();
+    const epochs = Array.from({ length: count }, (_, at) => 10 + at), frames = epochs.map((epoch) => frameOf(epoch, now - epoch));
+    const countGaps = () => [...events.take(Date.now())].filter(({ event }) => event === "gap").length;
+    await room.recover(frames);
+    assert.deepEqual([room.lines(), room.hasGap, countGaps(), countGaps()], [[], true, 1, 0]);
+    hear(noticeOf(first, 2, undefined, [1], field(11, ...epochs.map((epoch) => secretOf(first, epoch)))));
+    await room.recover(frames);
+    assert.deepEqual([room.lines().length, room.hasGap, reloaded(client).room.lines().length], [count, false, count]);
+  }
 });

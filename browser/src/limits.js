@@ -47,6 +47,7 @@ export const NOTICE_TIMEOUT = 10 * SECOND;
 export const NOTICE_SETTLE = SECOND;
 export const NOTICE_RETRY = 10 * SECOND;
 export const PRIVATE_EPOCHS = 32;
+export const OLDER_SECRET_BYTES = 32 * 1024;
 export const FORKS = 8;
 export const FORK_EPOCHS = PRIVATE_EPOCHS / 2;
 export const SUCCESSIONS = 64;

@@ -131,7 +131,7 @@ export const COMMANDS = {
     const latest = wanted.slice(first);
     const messages = latest.filter(({ large }) => !large).map((line) => fieldsOf(room, line));
     const large = latest.flatMap((line, index) => (line.large ? { ...fieldsOf(room, line), index } : []));
-    return { ...inRoom(room), messages, large };
+    return { ...inRoom(room), messages, large, ...(room.hasGap && { gap: true }) };
   },
 
   async send(client, { room: name, text, kind, outbox: mayWait, ...rest }) {

@@ -19,6 +19,7 @@ import { ownersChanged } from "./roster.js";
  * @property {number} since When the page entered it.
  * @property {number} linked When the page entered it, or was last cut off.
  * @property {boolean} [wasCutOff]
+ * @property {boolean} [hadGap] Whether the room had unreadable messages.
  * @property {number | undefined} changes Of its roster and its hold.
  * @property {import("./roster.js").Ownership | undefined} ownership
  * @property {number} closedNote When to say that it has not opened.
@@ -124,6 +125,8 @@ export class Events {
       if (now >= told.linked + limits.ARRIVAL) yield* changes;
       else if (changes.length) yield { event: "room_opened", room: room.name };
       yield* this.#lines(room, told);
+      if (room.hasGap && !told.hadGap) yield { event: "gap", ...inRoom(room), count: 0, unknown: true };
+      told.hadGap = room.hasGap;
     }
   }
 

@@ -60,6 +60,7 @@ const State = message({
   forgotten: [7, fixed64],
   code: [8, hexBytes],
   lineage: [9, bytes],
+  older: [11, bytes],
 });
 export const Admission = message({ invitation: [1, fixed32], seal: [2, bytes], signature: [3, bytes] });
 const Letter = message({ data: [1, bytes], admission: [2, Admission] });
@@ -106,7 +107,8 @@ function readState(data) {
     if (size <= PEER_DIGEST_BYTES[code] && size === member.peer.length - 2) members.set(peer, { ...member, peer });
   }
   const invitations = state.invitations.filter((invited) => invited.key.length === KEY_BYTES && isValid(invited));
-  return { ...state, members: [...members.values()], invitations, past: state.past.filter(isKey) };
+  const older = state.older.slice(0, Math.min(limits.OLDER_SECRET_BYTES, state.older.length - (state.older.length % KEY_BYTES)));
+  return { ...state, members: [...members.values()], invitations, past: state.past.filter(isKey), older };
 }
 
 function openNotice({ data, owner, sender, sealed }, key) {
@@ -140,6 +142,8 @@ export class Access {
   #choice;
   #epoch;
   #past = [];
+  /** The epochs of the notice's older secrets, by those. */
+  #older = new Map();
   #own;
   #member;
 
@@ -349,6 +353,8 @@ export class Access {
     const { roster, forks, hold } = review(last, others, this.lineage);
     this.roster = roster;
     this.#past = roster.past.slice(0, limits.PRIVATE_EPOCHS + forks.length * limits.FORK_EPOCHS).map((key) => epochOf(fromHex(key)));
+    const older = [...chunks(roster.older, KEY_BYTES)].map(hex);
+    this.#older = new Map(older.map((key) => [key, this.#older.get(key) ?? epochOf(fromHex(key))]));
     if (!this.#present) return void this.#past.unshift(last.epoch);
     this.hold = hold;
     this.#forks = forks.slice(0, limits.FORKS);
@@ -369,7 +375,7 @@ export class Access {
   open(data, now) {
     ensure(this.#epoch || !now, "the room is closed");
     const frame = canonical(Frame, data, limits.ENVELOPE_BYTES);
-    const epoch = [this.#epoch, ...(now ? [] : this.#past)].find((one) => one && numberOf(one.key) === frame.epoch);
+    const epoch = this.#epochFor(frame, now);
     ensure(epoch && frame.salt.length === SALT_BYTES, "a frame is of an unknown epoch");
     ensure(isSigned(epoch.key, signedFrame(epoch.topic, frame), frame.signature), "a frame is forged");
     const padded = new Cursor(epoch.cipher("frame", bigEndian(frame.time, 8), frame.salt).decrypt(frame.sealed));
@@ -377,6 +383,17 @@ export class Access {
     const opened = envelope.open(letter.data, epoch.topic);
     ensure(opened.time === frame.time && this.#admits(opened, letter.admission, now), "an author was not invited");
     return opened;
+  }
+
+  /** The time of a frame that does not open but may be genuine: its key is unknown, or the roster may have forgotten its author. */
+  missedAt(data) {
+    const frame = attempt(() => canonical(Frame, data, limits.ENVELOPE_BYTES));
+    return frame && (!this.#epochFor(frame) || frame.time <= this.roster.forgotten) ? frame.time : undefined;
+  }
+
+  #epochFor(frame, now) {
+    const isClaimed = (one) => one && numberOf(one.key) === frame.epoch;
+    return [this.#epoch, ...(now ? [] : this.#past)].find(isClaimed) ?? (now ? undefined : this.#older.values().find(isClaimed));
   }
 
   isRemoved(peer) {

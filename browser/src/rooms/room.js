@@ -1,9 +1,10 @@
 // One room: it validates and publishes messages, knows the members, and keeps up with its neighbours.
 import { ensure, hex, random, utf8 } from "../bytes.js";
+import { hash } from "../keys.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
-import { attempt, debug, pause, refuseUnless } from "../tasks.js";
+import { attempt, debug, pause, refuseUnless, remember } from "../tasks.js";
 import { ACTION, DATA, GONE, HERE, MISSING, TEXT, TYPING, msOf, open, openPlain, packAttachment, seal, sealPlain } from "./envelope.js";
 import * as history from "./history.js";
 import { Log } from "./log.js";
@@ -42,6 +43,8 @@ export class Room {
   #client;
   #order = new Order(Date.now());
   #members = new Members();
+  /** The times of the messages that were dropped as unreadable, by their IDs. */
+  #unreadable = new Map();
   /** When the peers of connections proved that they have the present key. */
   #proven = new WeakMap();
   /** The connections whose proof was that of a keeper. */
@@ -177,6 +180,11 @@ export class Room {
   /** The conversation as it is shown. */
   lines() {
     return this.#order.lines(this.log.entries.filter(({ isCorrection }) => !isCorrection));
+  }
+
+  /** Whether the conversation may lack messages that this page cannot read. */
+  get hasGap() {
+    return this.#unreadable.values().some((time) => msOf(time) >= this.log.since(Date.now()));
   }
 
   /** Puts chat into the outbox, and returns its line there; or throws. */
@@ -438,15 +446,19 @@ export class Room {
   }
 
   async #recover(all, from, since) {
-    const opened = [];
+    const opened = [], { hasGap } = this;
     let checked = 0;
     for (const data of all) {
       if (this.log.has(data)) continue;
       const message = attempt(() => this.#open(data));
+      const id = hex(hash(data)), missedAt = message ? undefined : this.access?.missedAt(data);
+      if (missedAt === undefined) this.#unreadable.delete(id);
+      else remember(this.#unreadable, limits.HISTORY_ENTRIES, id, missedAt);
       const isWanted = message && (this.#isTimely(message, Date.now(), since) || this.outbox.holds(data));
       if (isWanted && isSaid(message.kind)) opened.push([message, data], ...this.#carried(message));
       if (from && ++checked % limits.VALIDATED_PER_TURN === 0) await pause(0);
     }
+    if (hasGap !== this.hasGap) this.#client.onChange();
     // All at once, so that no text is shown whose deletion is among them.
     if (!this.#addEarlier(opened)) return;
     this.#client.onChange();
@@ -503,11 +515,11 @@ export class Room {
   }
 
   onNews(news, from) {
-    const keys = String(this.access.roster?.past);
+    const keysOf = ({ roster }) => String([roster?.past, roster?.older.length]), keys = keysOf(this.access);
     if (this.#isLeft || !news.notice.length || !this.access.receive(news, from)) return;
     this.enter(this.access);
-    // The keys of a fork open lines that were dropped before.
-    if (keys !== String(this.access.roster?.past)) for (const connection of this.neighbours) this.#compare(connection);
+    // Further keys open lines that were dropped before.
+    if (keys !== keysOf(this.access)) for (const connection of this.neighbours) this.#compare(connection);
     this.#client.onChange();
   }
 

@@ -167,7 +167,8 @@ export const tell = (note, room = app.room) => (room ? add(room, { note, timeMs:
  * @returns {Promise<Fields[] | undefined>}
  */
 export async function historyOf(room, before) {
-  const { messages, large = [] } = await ask("history", { room: room.name, limit: PAGE, before, attachments: true });
+  const { messages, large = [], gap } = await ask("history", { room: room.name, limit: PAGE, before, attachments: true });
+  if (gap) emit("gap", { room: room.name, count: 0 });
   for (const one of large) messages.splice(one.index, 0, one);
   return messages?.map((item) => ({ ...item, isOwn: item.peerId === app.me.peerId, dayMs: item.timeMs }));
 }
@@ -246,7 +247,15 @@ on("message said large", async (event) => {
   if (!room.hasMore || event.timeMs >= room.items[0]?.timeMs) add(room, event, readUntil(room));
   remember(room);
 });
+
+/** The rooms whose history is known to lack messages. Each page of such a history says that again. */
+const incomplete = new Set();
+
 on("gap", ({ room, count, ...author }) => {
+  if (!count && !author.peerId) {
+    if (incomplete.has(room)) return;
+    incomplete.add(room);
+  }
   const { person } = listed({ ...author, room });
   // A leaf's gap has the leaf's name with the peer ID of its hub. Otherwise a node gives the name from the roster.
   const leaf = app.backend.kind === "node" && person && author.nick !== person && visible(author.nick);
