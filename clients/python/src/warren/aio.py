@@ -125,7 +125,11 @@ class Client(_Closable):
         return Subscription(await self._core.start(core))
 
     async def retained(self, pattern: str) -> list[Message]:
-        """Return the retained messages that the node has for a pattern such as `den/#`, sorted by subject."""
+        """Return the retained messages that the node has for a pattern such as `den/#`, sorted by subject.
+
+        Raises:
+            GapError: The node has dropped some of the room's. A subscription continues after such a gap.
+        """
         return await self._core.retained(pattern)
 
     async def request(

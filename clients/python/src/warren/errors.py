@@ -46,7 +46,7 @@ class PublishManyError(WarrenError):
 
 
 class GapError(WarrenError):
-    """A subscription has missed the messages that `gap` describes. It continues with the next message."""
+    """The messages that `gap` describes are missing. A subscription continues with the next message."""
 
     def __init__(self, gap: Gap) -> None:
         super().__init__(gap)

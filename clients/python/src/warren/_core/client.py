@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
-from ..errors import NodeUnavailableError, RefusedError, TooManyClientsError
-from ..models import Device, JobResult, Member, Message
+from ..errors import GapError, NodeUnavailableError, RefusedError, TooManyClientsError
+from ..models import Device, Gap, JobResult, Member, Message
 from . import discovery, limits, protocol, subjects
 from .commands import Commands
 from .download import Download
@@ -111,6 +111,8 @@ class Client:
         room, pattern = subjects.split_pattern(path)
         command = {"cmd": "history", "room": room, "subject": pattern, "retained": True, "limit": limits.RETAINED}
         answer = await self.commands.query(command)
+        if answer.get("gap"):
+            raise GapError(Gap(room, None, None))
         messages = [protocol.message_from(entry, protocol.decode_payload(entry)) for entry in answer["messages"]]
         for entry in answer.get("large", []):
             with self._track(Download(self.node, entry)) as download:
