@@ -132,7 +132,8 @@ fn a_member_passes_on_the_messages_of_others_after_any_number_of_key_changes() {
 }
 
 #[test]
-fn a_keeper_passes_on_messages_after_any_number_of_key_changes() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_keeper_passes_on_messages_after_any_number_of_key_changes() {
     for changes in variants([33, 1, 300]) {
         simulate(|world| pass_on(world, changes, Holder::Keeper));
     }
@@ -188,7 +189,8 @@ fn a_message_under_an_unknown_key_is_a_gap_until_an_owner_brings_the_key() {
 }
 
 #[test]
-fn a_message_of_an_author_that_the_roster_has_forgotten_is_a_gap() {
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_message_of_an_author_that_the_roster_has_forgotten_is_a_gap() {
     simulate(|world| {
         let [owner] = private_room(world, [DISK]);
         let for_job = invitation(world, &owner, "ephemeral");

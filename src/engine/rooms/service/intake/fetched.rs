@@ -196,25 +196,8 @@ impl Intake {
         }
 
         let has_age = reported_dating.is_some();
-        let opened = open_fetched(room, (id, data), peer, has_age, shared, cx);
-        if opened.is_ok() {
-            note_readable(room, &id, shared);
-        }
-        let Verified { envelope, is_retained_only } = match opened {
-            Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
-            // The message is known or out of range, or has no messages.
-            Ok(_) => return Ok(false),
-            // An honest neighbour may not recognise weak keys, or may read messages that this node
-            // cannot.
-            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                *has_gap |= note_unreadable(room, (id, data), peer, has_age, shared);
-                return Ok(false);
-            }
-            Err(error) => {
-                count_invalid(&error, cx);
-                return Err(error);
-            }
-        };
+        let opened = open_or_note(room, (id, data), peer, has_age, has_gap, shared, cx)?;
+        let Some(Verified { envelope, is_retained_only }) = opened else { return Ok(false) };
         if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
             return Ok(false);
         }
@@ -251,6 +234,34 @@ impl Intake {
         let was_live = self.has_seen(&batch.author, batch.time);
         let source = Fetch::new(&batch, peer, window, *exchange_duration, was_live, shared);
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
+    }
+}
+
+/// Like [`open_fetched`], and keeps the record of unreadable messages. Sets `has_gap` if readers have a new gap.
+/// Also returns `None` for an envelope that is unreadable or has no messages.
+fn open_or_note(
+    room: &Room,
+    (id, data): (MessageId, &[u8]),
+    peer: &PeerId,
+    has_age: bool,
+    has_gap: &mut bool,
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) -> Result<Option<Verified>, OpenError> {
+    match open_fetched(room, (id, data), peer, has_age, shared, cx) {
+        Ok(verified) => {
+            note_readable(room, &id, shared);
+            Ok(verified.filter(|verified| verified.envelope.body.is_said()))
+        }
+        // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
+        Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+            *has_gap |= note_unreadable(room, (id, data), peer, has_age, shared);
+            Ok(None)
+        }
+        Err(error) => {
+            count_invalid(&error, cx);
+            Err(error)
+        }
     }
 }
 
