@@ -3,17 +3,26 @@
 //!
 //! A message is below its author's floor if its run's ID is at most the greatest forgotten ID, and the
 //! message was written no later than the last forgotten message. Neither test is enough alone: a clock that
-//! is set back gives new runs lower IDs, and the steady time stands still while the node is off. A floor may
-//! cover too much: it also covers older messages that never arrived.
+//! is set back gives new runs lower IDs, and the steady time stands still while the node is off.
+//!
+//! A floor alone would also cover the runs that never arrived, such as an absent sensor's queue. So it applies only
+//! to the runs whose fingerprints are listed, for as far back as that list reaches.
 
 use std::cmp::Ordering;
 
 use super::runs::{Run, RunId};
-use crate::base::model::{cursor::Author, dating::Steady};
+use crate::base::{
+    hash::sha256,
+    model::{cursor::Author, dating::Steady},
+};
 
 /// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
 /// and so many take up to 2 KiB.
 const MAX_AUTHOR_FLOORS: usize = 64;
+
+/// Maximum number of fingerprints of forgotten runs. Each commit writes them too, and so many take two pages. At the
+/// limit, the older half is dropped.
+const MAX_FINGERPRINTS: usize = 2048;
 
 /// The floors of one room. The caller chooses the clock of their times: steady time for runs, and the shown
 /// time for messages without a number.
@@ -25,6 +34,15 @@ pub(crate) struct Floors {
     /// The shared floor of all other authors. It exists once `authors` has overflowed.
     #[prost(message, optional, tag = "2")]
     others: Option<Floor>,
+    /// The fingerprints of the forgotten runs, the latest last. Empty if the floors apply to all runs.
+    #[prost(fixed32, repeated, tag = "3")]
+    fingerprints: Vec<u32>,
+    /// When the last message was written of any forgotten run that has no fingerprint.
+    #[prost(sint64, optional, tag = "4")]
+    unlisted_until: Option<Steady>,
+    /// The value of `unlisted_until` once the older half of the fingerprints is dropped.
+    #[prost(sint64, optional, tag = "5")]
+    older_half_until: Option<Steady>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -47,8 +65,8 @@ impl Floors {
     /// creates no floor.
     pub(super) fn shared(written_at: Option<Steady>) -> Self {
         Floors {
-            authors: Vec::new(),
             others: written_at.map(|written_at| Floor { written_at, ..Floor::default() }),
+            ..Floors::default()
         }
     }
 
@@ -56,6 +74,9 @@ impl Floors {
     pub(super) fn shift(&mut self, by: Steady) {
         for floor in self.authors.iter_mut().chain(&mut self.others) {
             floor.written_at = floor.written_at.saturating_add(by);
+        }
+        for time in self.unlisted_until.iter_mut().chain(&mut self.older_half_until) {
+            *time = time.saturating_add(by);
         }
     }
 
@@ -77,6 +98,10 @@ impl Floors {
 
     fn insert(&mut self, floor: Floor) {
         let author = floor.author;
+        // Run 0 stands for the messages without a number.
+        if floor.run != 0 {
+            self.list((author, floor.run));
+        }
         let floor = floor.raised_to(self.floor_of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
@@ -87,10 +112,29 @@ impl Floors {
         }
     }
 
+    /// Adds the fingerprint of a run that is about to raise a floor.
+    fn list(&mut self, id: RunId) {
+        let latest = self.authors.iter().chain(&self.others).map(|floor| floor.written_at).max();
+        if self.fingerprints.is_empty() {
+            self.unlisted_until = latest;
+        } else if self.fingerprints.len() >= MAX_FINGERPRINTS {
+            self.fingerprints.drain(..MAX_FINGERPRINTS / 2);
+            self.unlisted_until = self.older_half_until;
+        }
+        if self.fingerprints.len() == MAX_FINGERPRINTS / 2 {
+            self.older_half_until = latest;
+        }
+        self.fingerprints.push(fingerprint(id));
+    }
+
     /// Returns the time up to which the messages of a run are below the floor, or `None` if the floor does
     /// not cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
-        self.floor_of(author).filter(|floor| run <= floor.run).map(|floor| floor.written_at)
+        let floor = self.floor_of(author).filter(|floor| run <= floor.run)?;
+        if self.fingerprints.is_empty() || self.fingerprints.contains(&fingerprint((author, run))) {
+            return Some(floor.written_at);
+        }
+        Some(self.unlisted_until?.min(floor.written_at))
     }
 
     /// Like [`Self::until`], for the message of a run with this number.
@@ -120,6 +164,12 @@ impl Floor {
     }
 }
 
+/// Hashes the ID of a run. A collision only lets a floor cover a run that never arrived.
+fn fingerprint((author, run): RunId) -> u32 {
+    let [a, b, c, d, ..] = sha256([author.to_be_bytes(), run.to_be_bytes()].as_flattened());
+    u32::from_be_bytes([a, b, c, d])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,7 +192,36 @@ mod tests {
         (1..max_floors).for_each(|author| floors.raise((author, author), 10 * author as Steady));
         assert_eq!([(2, 2), (2, 3), (999, 1)].map(|run| floors.until(run)), [Some(20), None, None]);
         floors.raise((max_floors, max_floors), 5);
-        assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), Some(10), None]);
+        assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), None, None]);
         assert_eq!(floors.authors.len(), MAX_AUTHOR_FLOORS);
+    }
+
+    #[test]
+    fn a_floor_covers_each_forgotten_run_and_no_other_as_far_back_as_the_fingerprints_reach() {
+        for (seed, count) in (0..).zip([1, 33, 300, 3 * MAX_FINGERPRINTS + 7]) {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            // An earlier release has left a floor without fingerprints.
+            let mut floors = Floors::default();
+            floors.authors.push(Floor { author: 0, run: 1, written_at: 1, end: None });
+            let mut forgotten = vec![((0, 1), 1)];
+            let mut never_had = Vec::new();
+            for run in 2_u64..2 + 2 * count as u64 {
+                let id = (rng.u64(..1 + 100 * seed), run);
+                let written_at = run.cast_signed();
+                if run % 2 == 0 {
+                    never_had.push((id, written_at));
+                } else {
+                    floors.raise(id, written_at);
+                    forgotten.push((id, written_at));
+                }
+            }
+            assert!(floors.fingerprints.len() <= MAX_FINGERPRINTS);
+            for (id, written_at) in forgotten {
+                assert!(floors.until(id) >= Some(written_at), "{count}: {id:?} would come twice");
+            }
+            for (id, written_at) in never_had.into_iter().rev().take(MAX_FINGERPRINTS / 2) {
+                assert!(floors.until(id) < Some(written_at), "{count}: {id:?} is refused");
+            }
+        }
     }
 }
