@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     base::{
+        accounts::Account,
         flat::FlatMap,
         model::{
             Timestamp,
@@ -171,6 +172,7 @@ impl Ledger {
 
     /// Records the arrival of a numbered message.
     pub(crate) fn add(&mut self, batch: &Batch, entry: &Entry) {
+        let _entered = Account::History.enter();
         self.counts.changes += 1;
         let changes = self.counts.changes;
         self.run_of(batch).add(entry, changes);
@@ -186,6 +188,7 @@ impl Ledger {
 
     /// Merges a run that was read from the disk into the runs in memory.
     pub(crate) fn merge(&mut self, run: Run) {
+        let _entered = Account::History.enter();
         match self.runs.get_mut(&run.id()) {
             Some(known) => known.merge(&run),
             None => self.runs.insert(run.id(), Box::new(run)),
@@ -337,6 +340,8 @@ impl Ledger {
 
     /// Returns the record of a batch's run, and creates it if necessary.
     fn run_of(&mut self, batch: &Batch) -> &mut Run {
+        // Runs take their bytes from `--keep-bytes`, as messages do.
+        let _entered = Account::History.enter();
         let new = Run { began: batch.began(), ..Run::new(batch.author, batch.place.run, batch.written.at) };
         self.runs.get_or_insert(new.id(), Box::new(new))
     }

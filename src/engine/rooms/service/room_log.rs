@@ -516,6 +516,8 @@ impl RoomLog {
     pub(super) fn prune_ledgers(&mut self) {
         let RoomLog { history, store, rooms, .. } = self;
         let mut surplus_runs = 0;
+        let budget_bytes = history.keep().bytes;
+        let has_disk = store.get().is_some_and(Option::is_some);
         // The disk, unless it has failed.
         let mut archive = store
             .get_mut()
@@ -524,7 +526,10 @@ impl RoomLog {
             .filter(|archive| !archive.has_failed());
         for (room, state) in rooms.iter_mut() {
             let order = &mut state.order;
-            if order.ledger.should_prune() {
+            // A disk that has failed learns from the runs which messages it has to fetch again.
+            let waits_for_disk =
+                has_disk && archive.is_none() && order.ledger.len() * RUN_BYTES < budget_bytes / 2;
+            if order.ledger.should_prune() && !waits_for_disk {
                 if let Some(archive) = &mut archive {
                     archive.flush(room, Some(&order.ledger));
                 }
@@ -538,14 +543,10 @@ impl RoomLog {
             }
             surplus_runs += order.ledger.len().saturating_sub(RUNS);
         }
-        // With a disk, the memory only caches messages, and the rest of the budget is reserved. Without one,
-        // the runs beyond `RUNS` take their bytes from the budget.
-        let budget_bytes = history.keep().bytes;
-        history.reserved = if archive.is_some() {
-            budget_bytes.saturating_sub(CACHE_BYTES)
-        } else {
-            (surplus_runs * RUN_BYTES).min(budget_bytes / 2)
-        };
+        // With a disk, the memory only caches messages, and the rest of the budget is reserved. The runs beyond
+        // `RUNS` take their bytes from what remains, so that many authors cost no more than one.
+        let usable_bytes = if archive.is_some() { budget_bytes.min(CACHE_BYTES) } else { budget_bytes };
+        history.reserved = budget_bytes - usable_bytes + (surplus_runs * RUN_BYTES).min(usable_bytes / 2);
     }
 
     /// Returns when a step, an ordering stage, the disk or the report of evictions needs a poll.

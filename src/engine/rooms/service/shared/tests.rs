@@ -43,12 +43,15 @@ fn room() -> Room {
 
 /// Runs a test with rooms that have joined [`room`], and have no peer.
 fn with_rooms(test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
+    with_settings(&Settings::in_memory(1 << 20), test);
+}
+
+fn with_settings(settings: &Settings<'_>, test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
     let now = Instant::now();
     let key = Keypair::generate_ed25519();
     let nick = "ada".parse().expect("a nickname");
     let streams = Streams::new(Behaviour::default().control(), Arc::default());
-    let mut rooms =
-        Rooms::from_settings(&Settings::in_memory(1 << 20), &key, nick, &streams, EventBus::default(), now);
+    let mut rooms = Rooms::from_settings(settings, &key, nick, &streams, EventBus::default(), now);
     rooms.set_clocks(SystemTime::now(), now);
     rooms.begin();
     let cx = &mut Context {
@@ -97,6 +100,36 @@ fn the_log_holds_a_message_until_the_one_before_it_has_come() {
             let batch = batch(author, number, shared);
             shared.log.push(&room(), batch, true, &shared.clocks);
             assert_eq!(take_appended(shared), wanted, "after message {number}");
+        }
+    });
+}
+
+#[test]
+#[cfg(feature = "history")]
+fn beside_a_disk_the_runs_of_new_identities_take_their_memory_from_the_cache() {
+    use crate::{
+        base::{files::TestDir, hash::sha256},
+        engine::rooms::history::{
+            Entry, Key,
+            limits::{CACHE_BYTES, RUN_BYTES, RUNS},
+        },
+    };
+    let dir = TestDir::new();
+    let settings = Settings { history_dir: Some(&dir.0), ..Settings::in_memory(16 << 20) };
+    with_settings(&settings, |Rooms { shared, .. }, _| {
+        for nth in 0..4000_u32 {
+            let author = PeerId::random();
+            let mut batch = batch(author, 0, shared);
+            let id = sha256(nth.to_be_bytes());
+            batch.message.as_mut().expect("it has a text").id = id;
+            let entry = Entry::new(Key::new(&author, batch.time, id), Some([0; 200].into()));
+            shared.log.store_batch(&room(), &batch, entry, &shared.clocks);
+            shared.log.push(&room(), batch, true, &shared.clocks);
+            assert_eq!(take_appended(shared).len(), 1);
+            shared.log.prune_ledgers();
+            let runs = shared.log.logged(&room()).expect("it is joined").order.ledger.len();
+            let bytes = shared.log.history_bytes() + runs.saturating_sub(RUNS) * RUN_BYTES;
+            assert!(bytes < CACHE_BYTES / 8 * 9, "{bytes} bytes after {nth} identities");
         }
     });
 }
