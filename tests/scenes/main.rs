@@ -25,6 +25,7 @@ mod queued_messages;
 mod readers;
 mod receipts;
 mod redials;
+mod repairs;
 mod requests;
 mod restarts;
 mod retained_space;

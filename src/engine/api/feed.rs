@@ -63,6 +63,8 @@ pub(crate) struct Feed {
     /// and up to that length, has given the reader nothing, so that the search is not repeated. A message is
     /// late if it arrives after later messages of its author.
     pub(crate) fruitless_search: Option<(u64, u64)>,
+    /// Whether the disk may have repaired messages that the reader has passed with a gap.
+    pub(crate) seeks_repaired: bool,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) page_token: Arc<()>,
     /// The offset at which the reader fell behind.
@@ -130,6 +132,7 @@ impl Feed {
             first_gap: None,
             is_waiting_for_page: false,
             fruitless_search: None,
+            seeks_repaired: true,
             page_token: Arc::default(),
             behind_since_offset,
             undelivered_count: 0,

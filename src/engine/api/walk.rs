@@ -19,7 +19,7 @@ pub(crate) struct Walk {
     pub(crate) from: Option<u32>,
     /// The serial at which the current pass began. Later messages are left for the next pass.
     pub(crate) until: u32,
-    /// Whether the reader has got a gap for the retained messages that the node had no space for.
+    /// Whether the reader has got a gap for the retained messages that the node has lost, or had no space for.
     pub(crate) has_got_gap: bool,
 }
 

@@ -33,6 +33,7 @@ mod publisher;
 mod readers;
 mod recovered;
 mod recovery;
+mod repair;
 mod repeats;
 mod retaining;
 mod room_log;
@@ -488,6 +489,9 @@ impl Rooms {
         self.shared.log.report_dropped_readings(&self.shared.membership, &self.shared.clocks);
         self.recovery.poll_regular(cx.stats, &mut self.shared);
         while let Some(room) = self.shared.log.next_readmitted_room() {
+            self.shared.compare_from_start(&room);
+        }
+        while let Some(room) = self.shared.log.next_room_to_repair(self.shared.clocks.now()) {
             self.shared.compare_from_start(&room);
         }
         // Fetched envelopes are validated a few at a time.

@@ -34,6 +34,11 @@ impl Skipped {
         self.0.iter().find(|range| range.contains_message_before(end))
     }
 
+    /// Returns the ranges that were reported as gaps.
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = &SkippedRange> {
+        self.0.iter().filter(|range| range.is_gap)
+    }
+
     pub(crate) fn of_author(&self, author: Author) -> Skipped {
         Skipped(self.0.iter().filter(|range| range.author == author).cloned().collect())
     }

@@ -9,6 +9,7 @@
 //! disk (`retry`), and the loop then writes again all that the disk lacks (`resume`). The failure is over
 //! once a commit has succeeded.
 
+mod losses;
 mod opener;
 mod queue_space;
 mod skew;
@@ -129,6 +130,8 @@ pub(crate) struct Archive<A, W> {
     events: VecDeque<ArchiveEvent<A, W>>,
     /// How much of each room's history is on the disk, as of the thread's latest answer.
     extents: Vec<(Room, Extent)>,
+    /// The rooms whose losses have yet to be requested from the neighbours.
+    rooms_to_repair: Vec<Room>,
     /// The bytes that retained values may take on the disk, or `None` while no database is open.
     pub(crate) max_retained_bytes: Option<u64>,
     /// The space for queued messages on the disk.
@@ -203,6 +206,7 @@ impl<A, W> Archive<A, W> {
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction_bytes = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
         let max_retained_bytes = database.as_ref().ok().map(Database::max_retained_bytes);
+        let extents = database.as_ref().map(Database::extents).unwrap_or_default();
         let dir = opener.dir.clone();
         let keep = opener.keep;
         let faults = opener.faults.clone();
@@ -234,12 +238,14 @@ impl<A, W> Archive<A, W> {
             indexing: Indexing::Idle,
             askers: VecDeque::new(),
             events: VecDeque::new(),
-            extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
+            extents: Vec::new(),
+            rooms_to_repair: Vec::new(),
             max_retained_bytes,
             measurement: Measurement::new(now),
             faults,
         };
         archive.init_counts(opened);
+        archive.set_extents(extents);
         if let Some(why) = failure {
             archive.fail(why, now);
         }
@@ -307,7 +313,11 @@ impl<A, W> Archive<A, W> {
             };
         }
         if self.is_writing {
-            let size = if let Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) = &write {
+            let size = if let Write::Add(entry)
+            | Write::Replace(entry)
+            | Write::Repair(entry)
+            | Write::Retain(entry) = &write
+            {
                 entry.size()
             } else {
                 0
@@ -405,8 +415,10 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    /// Starts the next step of masking, or of indexing if `codec_of` returns the codec of a room that needs it.
+    /// Starts a search for lost messages, or the next step of masking, or of indexing if
+    /// `codec_of` returns the codec of a room that needs it.
     pub(crate) fn index(&mut self, codec_of: &dyn Fn(&Room) -> Option<Arc<dyn Codec>>) {
+        self.search_if_due();
         if self.indexing != Indexing::Idle || self.has_failed() {
             return;
         }
@@ -590,7 +602,7 @@ impl<A, W> Archive<A, W> {
             self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
             return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
         };
-        self.extents = extents;
+        self.set_extents(extents);
         self.max_retained_bytes = max_retained_bytes;
         self.measurement.update(queue_space, now);
         self.was_unreachable |= may_recover_by_reopening;
@@ -650,6 +662,7 @@ impl<A, W> Archive<A, W> {
             !is_forgotten || writes.is_ledger_dirty || !writes.pending.is_empty()
         });
         if self.failure.take().is_some() {
+            self.request_losses_again();
             faults!(self.faults, Kind::NotStored).end(&self.dir.display());
         }
     }

@@ -17,15 +17,18 @@ pub(crate) mod fuzzing;
 mod import;
 mod jobs;
 mod limits;
+mod losses;
 mod masking;
 mod messages;
 mod pages;
 mod reading;
 mod rebuilding;
+mod repairing;
 mod replacing;
 mod rows;
 mod runs;
 mod scrubbing;
+mod searching;
 mod shortening;
 mod sieving;
 mod space;
@@ -43,10 +46,11 @@ use std::{
 };
 
 use self::{
-    books::Metadata,
+    books::{Metadata, Tally},
     cutoffs::Cutoffs,
     failure::{Failure, Result},
     file::File,
+    rows::DamagedRow,
     space::Space,
     sql::Sql,
 };
@@ -178,7 +182,7 @@ impl Database {
         self.space.max_retained_bytes()
     }
 
-    /// Updates [`Self::max_retained_bytes`] without a write.
+    /// Measures the disk without a write, for [`Self::max_retained_bytes`] and [`Extent::needs_search`].
     pub(crate) fn look_for_space(&mut self) {
         if self.file.is_sound && !self.is_detached {
             // A failure is reported by the next write.
@@ -230,7 +234,16 @@ impl Database {
 
     /// Returns how much of each room's history is stored.
     pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
-        self.metadata.unforgotten_rooms().map(|(_, room, tally)| (room, tally.extent())).collect()
+        let damaged_rows = self.metadata.damaged_rows.borrow();
+        let extent_of = |id, tally: &Tally| {
+            let mut extent = tally.extent();
+            extent.needs_search = !damaged_rows.is_empty() || tally.losses.is_search_due(&self.space);
+            extent.has_lost_values |= damaged_rows
+                .iter()
+                .any(|row| matches!(row, DamagedRow::Retained { room, .. } if *room == id));
+            extent
+        };
+        self.metadata.unforgotten_rooms().map(|(id, room, tally)| (room, extent_of(id, tally))).collect()
     }
 
     pub(crate) fn is_damaged(&self) -> bool {

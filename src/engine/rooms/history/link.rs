@@ -32,7 +32,7 @@ pub(crate) struct DataResponse {
     /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
     /// The wanted messages. For `Need::Runs`, only `found.continues_at` is set, which says that the list was
-    /// cut short.
+    /// cut short. For `Need::Wants`, only `found.lost` is.
     pub(crate) found: Found,
     /// This node's stored messages in the window.
     pub(crate) selection: Remembered,

@@ -17,6 +17,7 @@ mod shedding;
 
 use std::{
     collections::{BTreeMap, VecDeque, vec_deque::Iter},
+    ops::Range,
     time::Duration,
 };
 
@@ -275,6 +276,14 @@ impl History {
     /// Whether a message is in the room's log, as opposed to being stored only as a retained value.
     pub(crate) fn is_message(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.logs.get(room).is_some_and(|log| log.find(time, id).is_ok())
+    }
+
+    /// Whether the memory has a message for each of the last `offsets` of a room's log.
+    pub(crate) fn has_offsets(&self, room: &Room, offsets: Range<u64>) -> bool {
+        let taken = self.entries(room, Timestamp::default()).map(Entry::offsets);
+        let count: u64 =
+            taken.filter(|taken| taken.start >= offsets.start).map(|taken| taken.end - taken.start).sum();
+        offsets.start + count >= offsets.end
     }
 
     /// Whether a message with this author and timestamp is stored.

@@ -230,6 +230,13 @@ fn push_missing(wants: &mut Vec<Want>, part: &Want, offered_messages: &Spans, ow
     }
 }
 
+/// Adds as many wants for `lost` messages as fit into the exchange. Those messages have arrived before, so no other
+/// want has them.
+pub(crate) fn add_lost(wants: &mut Vec<Want>, lost: &[Want]) {
+    wants.extend(lost.iter().take(MAX_WANTS.saturating_sub(wants.len())).cloned());
+    wants.sort_unstable_by_key(|want| (want.run, want.numbers.start));
+}
+
 /// Encodes the first [`MAX_WANTS`] wants. Nothing up to the timestamp `after` is wanted.
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();

@@ -84,6 +84,8 @@ pub(crate) struct Found {
     pub(crate) runs: Vec<Run>,
     /// For [`Query::Runs`]: the summary of the runs that the history has forgotten.
     pub(crate) floors: Floors,
+    /// For [`Query::Runs`]: the messages of those runs that the disk has lost.
+    pub(crate) lost: Vec<Want>,
     /// `Some` if the result was cut short. It holds the timestamp of the next entry, or 0 in a result with
     /// runs.
     pub(crate) continues_at: Option<Timestamp>,

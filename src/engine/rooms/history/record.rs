@@ -18,6 +18,10 @@ pub(crate) enum Write {
     Add(Entry),
     /// Stores another version of a message. It is ignored if the room does not have that message.
     Replace(Entry),
+    /// Puts a message back into the log. It is ignored unless the room has lost that message.
+    Repair(Entry),
+    /// Records that messages from this offset on may have been lost before they were written.
+    MayLack(u64),
     /// Sets the offset of a stored message that has waited for earlier ones, and has been appended to the
     /// log.
     Offset(Timestamp, MessageId, (u64, Origin)),
@@ -108,6 +112,14 @@ pub(crate) struct Extent {
     pub(crate) dropped_queued_messages: u64,
     /// See [`Write::LacksValues`].
     pub(crate) lacks_values: bool,
+    /// Whether the room has to be searched for lost messages.
+    pub(crate) needs_search: bool,
+    /// Whether messages were evicted because the disk was short of space, and are sought once it has more.
+    pub(crate) awaits_space: bool,
+    /// If the room has lost messages: the offset behind all of them.
+    pub(crate) lost_until: Option<u64>,
+    /// Whether damage has destroyed retained values that have not come back yet.
+    pub(crate) has_lost_values: bool,
     /// Whether enough messages have arrived to extend the index of subjects.
     pub(crate) needs_indexing: bool,
     /// Whether some rows may lack the room's [mask](super::mask), if it has one.
@@ -115,6 +127,10 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
+    pub(crate) fn has_losses(&self) -> bool {
+        self.lost_until.is_some() || self.has_lost_values
+    }
+
     /// Whether a message without a number may have been evicted.
     pub(crate) fn covers(&self, entry: &Entry) -> bool {
         let evicted_until_ms = self.unnumbered.until(entry.run());

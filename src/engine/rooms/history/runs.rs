@@ -43,6 +43,9 @@ pub(crate) struct Run {
     pub(crate) end: End,
     pub(crate) since_join: Option<PartSinceJoin>,
     pub(crate) unseen: Option<UnseenStart>,
+    /// The number after the last message that the disk has dropped on purpose, for its age or its bounds: first for
+    /// chat, then for all other messages. A later message that has arrived and is not there is lost.
+    pub(crate) dropped_until: [u32; 2],
 }
 
 /// The part of a run that may have been written while this node was in the room, so that missing messages of
@@ -104,6 +107,7 @@ impl Run {
             end: End::Open,
             since_join: None,
             unseen: None,
+            dropped_until: [0; 2],
         }
     }
 
@@ -114,6 +118,16 @@ impl Run {
     /// Returns the run and number of the next message to append.
     pub(crate) fn place(&self) -> SequenceNumber {
         SequenceNumber { run: self.received_messages.run(), number: self.next_number }
+    }
+
+    /// Returns the number before which the disk has dropped all messages on purpose.
+    pub(crate) fn kept_from(&self) -> u32 {
+        let classes = self.bytes.iter().zip(self.dropped_until).filter(|(bytes, _)| **bytes > 0);
+        classes.map(|(_, until)| until).min().unwrap_or(0)
+    }
+
+    pub(crate) fn raise_dropped_until(&mut self, until: [u32; 2]) {
+        self.dropped_until = [0, 1].map(|class| self.dropped_until[class].max(until[class]));
     }
 
     /// Returns a head: a batch without messages, which reports that the run has reached [`Self::place`].
@@ -169,6 +183,7 @@ impl Run {
         self.next_number = self.next_number.max(other.next_number);
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
+        self.raise_dropped_until(other.dropped_until);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.messages);
         self.since_join = match (self.since_join, other.since_join) {
             (Some(own_part), Some(other_part)) => {

@@ -7,6 +7,7 @@
 
 mod left;
 mod lone;
+mod losses;
 mod queries;
 mod queue;
 mod readings;

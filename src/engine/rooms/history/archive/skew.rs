@@ -37,11 +37,13 @@ impl Skew {
     /// Converts the times in a write to the database's clock.
     pub(super) fn write_to_database_clock(self, write: &mut Write) {
         match write {
-            Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) => self.convert_entry(entry),
+            Write::Add(entry) | Write::Replace(entry) | Write::Repair(entry) | Write::Retain(entry) => {
+                self.convert_entry(entry)
+            }
             Write::Run(run) => self.convert_run(run),
             Write::Counts { state, .. } => Ledger::shift_state(state, self.0),
             Write::Offset(..) | Write::Release(_) | Write::HasQueue(_) | Write::Deny(_) => {}
-            Write::LacksValues(_) | Write::KeepConversation | Write::Forget => {}
+            Write::LacksValues(_) | Write::MayLack(_) | Write::KeepConversation | Write::Forget => {}
         }
     }
 

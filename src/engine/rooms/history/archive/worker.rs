@@ -32,6 +32,8 @@ pub(super) enum Job {
     Index(Room, Arc<dyn Codec>),
     /// Masks some of the rows that a room has stored without its mask. The outcome is that of `Index`.
     Mask(Room, Mask),
+    /// Searches a room for lost messages. The outcome is that of `Index`.
+    Search(Room),
     /// Removes some expired messages.
     Tidy(ExpiryContext),
     /// Does nothing, so that the answer has a new [`Answer::queue_space`].
@@ -157,6 +159,10 @@ impl Worker {
             Job::Mask(room, mask) => {
                 let has_space = self.change(|database| database.mask_stored_rows(&room, mask)) == Some(true);
                 Outcome::Indexed { has_space }
+            }
+            Job::Search(room) => {
+                self.change(|database| database.search_for_losses(&room));
+                Outcome::Indexed { has_space: true }
             }
             Job::Query(room, mask, mut query, mut shortcuts) => {
                 skew.query_to_database_clock(&mut query);

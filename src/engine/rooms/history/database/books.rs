@@ -9,6 +9,7 @@ use std::{cell::RefCell, path::Path, time::Duration};
 use super::{
     failure::{Failure, Result},
     limits,
+    losses::Losses,
     masking::ALL_MASKED,
     rows::{DamagedRow, KINDS, RoomId, ShareId, decode_record, encode_record},
     sql::{Sql, value_of},
@@ -182,6 +183,8 @@ pub(super) struct Tally {
     /// Whether the room has ever had a row with a masked subject.
     #[prost(bool, tag = "23")]
     pub(super) has_masked_rows: bool,
+    #[prost(message, required, tag = "30")]
+    pub(super) losses: Losses,
 }
 
 /// The number and size of the messages of one class of one author.
@@ -496,6 +499,10 @@ impl Tally {
             unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()),
             dropped_queued_messages: self.dropped_queued_messages,
             lacks_values: self.lacks_values,
+            needs_search: self.losses.suspect_from.is_some(),
+            awaits_space: self.losses.displaced.is_some(),
+            lost_until: self.losses.listed_until,
+            has_lost_values: self.losses.has_lost_values(),
             needs_indexing: self.has_unindexed_block(),
             needs_masking: self.masked_until != ALL_MASKED,
         }

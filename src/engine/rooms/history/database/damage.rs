@@ -5,8 +5,8 @@ use std::io;
 
 use super::{
     Database, Writer,
-    expiring::Removal,
     failure::{Failure, Result},
+    repairing::Removal,
     rows::DamagedRow,
 };
 
@@ -17,19 +17,23 @@ impl Database {
         if rows.is_empty() {
             return Ok(());
         }
-        self.change(|writer| rows.into_iter().try_for_each(|row| writer.remove_damaged(row)))?;
+        self.change(|writer| writer.remove_damaged(rows))?;
         self.commit_transaction(self.metadata.globals.steady)
     }
 }
 
 impl Writer<'_> {
-    /// Removes a row, unless it has expired or was replaced since it was noted.
-    fn remove_damaged(&mut self, row: DamagedRow) -> Result<()> {
+    pub(super) fn remove_damaged(&mut self, rows: Vec<DamagedRow>) -> Result<()> {
+        rows.into_iter().try_for_each(|row| self.remove_damaged_row(row))
+    }
+
+    /// Removes a row as a loss, unless it has expired or was replaced since it was noted.
+    fn remove_damaged_row(&mut self, row: DamagedRow) -> Result<()> {
         match row {
             DamagedRow::Message { room, seq } => {
                 let text = "SELECT * FROM messages WHERE seq = ?";
                 if self.sql.first(text, &[&seq], |row| Ok(self.view().is_damaged(row)))? == Some(true) {
-                    self.remove(room, &[[seq]], Removal::NoLongerWanted)?;
+                    self.remove(room, &[[seq]], Removal::Damage)?;
                 }
                 Ok(())
             }
@@ -39,6 +43,8 @@ impl Writer<'_> {
                     == Some(true)
                 {
                     self.release(room, subject)?;
+                    let now = self.metadata.globals.steady;
+                    self.metadata.tally_mut(room).losses.on_value_lost(subject, now);
                 }
                 Ok(())
             }

@@ -10,8 +10,9 @@ use std::cmp::Reverse;
 use super::{
     Database, View, Writer,
     books::Share,
-    expiring::{Removal, stored_message},
+    expiring::stored_message,
     failure::{Failure, Result},
+    repairing::Removal,
     rows::{ANY_KIND, RoomId, ShareId, cost_of},
     sql::{numbers_of, value_of},
     walk::Direction,

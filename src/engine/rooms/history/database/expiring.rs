@@ -9,6 +9,7 @@ use super::{
     Writer,
     books::{Denial, Share, Skipped},
     failure::{Failure, Result},
+    repairing::{Removal, Removed},
     rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start},
     sql::numbers_of,
     subjects::block_of,
@@ -28,16 +29,6 @@ const MAX_SKIPPED_ROWS: usize = 4096;
 /// How long skipped messages are not examined again, unless the age limit is shorter. A long outage leaves
 /// too many of them to read in each round of expiry.
 const SKIPPED_REVIEW: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Why messages are removed.
-#[derive(Clone, Copy)]
-pub(super) enum Removal {
-    /// The messages have expired, or their room is forgotten.
-    NoLongerWanted,
-    /// The messages are evicted for lack of space, and the history then counts as complete only after them.
-    /// `shown_ms_limit` is the latest time at which they can have been written, as readers see it.
-    Eviction { shown_ms_limit: i64 },
-}
 
 impl Writer<'_> {
     /// Performs one step. Returns `false` if there was nothing to do.
@@ -65,6 +56,7 @@ impl Writer<'_> {
             // Retained values expire only after the node has run without the room for the whole age limit.
             // One start without the room must not delete values that are years old.
             let absent_since = tally.absent_since.unwrap_or(Steady::MAX);
+            self.expire_losses(room, empty_run_horizon)?;
             if self.expire_messages(room, horizon)? {
                 return Ok(true);
             }
@@ -227,10 +219,13 @@ impl Writer<'_> {
     pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], removal: Removal) -> Result<usize> {
         let mut bytes_left = self.space.step_bytes();
         let mut runs = Vec::new();
+        let mut removed = Vec::new();
         for [seq] in messages {
-            let text = "SELECT share, run, ifnull(size, 0), shown, arrived FROM messages WHERE seq = ?";
-            let [id, run, size, shown, arrived] =
+            let text = "SELECT share, run, ifnull(size, 0), shown, arrived, number + lines, ifnull(turn, -1) \
+                        FROM messages WHERE seq = ?";
+            let [id, run, size, shown, arrived, end_number, offset] =
                 self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
+            removed.push(Removed { share: id, run, end_number, offset, size });
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.metadata.add_to_share(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             let author = author_of_share(id);
@@ -253,6 +248,7 @@ impl Writer<'_> {
         if !messages.is_empty() {
             self.metadata.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
         }
+        self.note_removal(room, &removed, removal)?;
         let removed_count = runs.len();
         for in_block in
             messages[..removed_count].chunk_by(|[one], [other]| block_of(*one) == block_of(*other))

@@ -90,6 +90,10 @@ impl Database {
         match *self {}
     }
 
+    pub(crate) fn search_for_losses(&mut self, _: &Room) -> io::Result<()> {
+        match *self {}
+    }
+
     pub(crate) fn set_mask(&mut self, _: &Room, _: Option<Mask>) {
         match *self {}
     }

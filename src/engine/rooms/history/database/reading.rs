@@ -107,7 +107,8 @@ impl View<'_, '_> {
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
                 let floors = self.metadata.tally(room).floors.clone();
-                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
+                let runs = self.runs(room, &mut ids.iter().copied())?;
+                Ok(Found { lost: self.lost_messages(room, &runs)?, runs, floors, ..Found::default() })
             }
             Query::Messages { wants, after, max_bytes } => self.messages(room, wants, *after, *max_bytes),
             Query::Window { window, max_bytes, only_unnumbered } => {

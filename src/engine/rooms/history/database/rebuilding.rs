@@ -1,5 +1,6 @@
 //! Replaces a damaged database by a new one with all its intact rows, which `pages.rs` finds. Indexes and
-//! counters are computed again, and lost records of runs and rooms are restored from the messages.
+//! counters are computed again, and lost records of runs and rooms are restored from the messages. What else
+//! is missing counts as [lost](super::losses).
 //!
 //! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
 //! interruption at any point loses nothing.
@@ -126,12 +127,19 @@ fn copy_intact_rows(
     sql.pragma("journal_mode=OFF")?;
     sql.batch("BEGIN")?;
     let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
+    // The room and the subject of each row of the index `by_subject`, which names the values that should be there.
+    let mut indexed_subjects = Vec::new();
     let header_page_bytes = read_big_endian(&header[16..18]);
     // If the header names neither of warren's page sizes, both are tried.
     let is_header_valid = sizes.contains(&header_page_bytes);
     for page_bytes in sizes.into_iter().filter(|size| !is_header_valid || *size == header_page_bytes) {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
-            if let Some(text) = insert_statement_for(row) {
+            // The other indexes with three numbers end with a `seq`.
+            if let [Integer(room), Integer(subject), Integer(row_id)] = *row
+                && row_id < rows::lane_start(1, 0)
+            {
+                indexed_subjects.push([room, subject]);
+            } else if let Some(text) = insert_statement_for(row) {
                 let values: Vec<_> = row.iter().map(|value| value as &dyn ToSql).collect();
                 // An intact row identifies the file, even if its header is destroyed.
                 if sql.change(text, &values)? {
@@ -152,7 +160,7 @@ fn copy_intact_rows(
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
     new.metadata = Metadata::load(&sql, if has_globals { DiskKeep::default() } else { cautious }, new_path)?;
     let old_count = new.metadata.message_count();
-    recount(&mut new.writer(), identify)?;
+    recount(&mut new.writer(), identify, &indexed_subjects)?;
     new.file.connection.execute_batch("COMMIT")?;
     durable::sync_path(new_path)?;
     Ok((new.metadata.message_count(), old_count))
@@ -210,13 +218,22 @@ fn insert_statement_for(row: &[Value]) -> Option<&'static str> {
 }
 
 /// Recomputes the counters, and restores the records of runs, from the copied messages.
-fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()> {
+fn recount(
+    writer: &mut Writer<'_>,
+    identify: Option<Identify<'_>>,
+    indexed_subjects: &[[i64; 2]],
+) -> Result<()> {
     let reader = Sql::new(&writer.file.connection);
     let rooms_with_tally = writer.metadata.clear_counts();
     reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
         let [room, author, run, changed] = numbers_of(row)?;
         let tally = writer.metadata.tally_mut(room);
         tally.changes = tally.changes.max(changed as u64);
+        // The latest messages may be lost together with the tally, and their offsets must not be used again.
+        let end_offset =
+            writer.view().run(room, (author as u64, run as u64))?.map_or(0, |run| run.end_offset);
+        let tally = writer.metadata.tally_mut(room);
+        tally.log_length = tally.log_length.max(end_offset);
         writer.update_emptied([room, author, run])?;
         Ok(true)
     })?;
@@ -258,9 +275,27 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
     if writer.metadata.all_rooms().any(|(_, tally)| tally.has_masked_rows) {
         file::raise_version(&writer.sql)?;
     }
+    note_losses(writer, indexed_subjects)?;
     // The globals keep the start number of the latest commit, so that a running node recognises its database.
     writer.metadata.globals.start_number -= 1;
     writer.metadata.save(&writer.sql, writer.metadata.globals.steady)
+}
+
+/// Records which retained values each room has lost, and that it has to be searched for lost messages.
+fn note_losses(writer: &mut Writer<'_>, indexed_subjects: &[[i64; 2]]) -> Result<()> {
+    let now = writer.metadata.globals.steady;
+    for room in Vec::from_iter(writer.metadata.all_rooms().map(|(room, _)| room)) {
+        let mut lost_subjects = Vec::new();
+        for [_, subject] in indexed_subjects.iter().filter(|[other, _]| *other == room) {
+            let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ?";
+            if writer.sql.number(text, &[&room, subject])?.is_none() {
+                lost_subjects.push(*subject);
+            }
+        }
+        let value_count = writer.stored_value_count(room)?;
+        writer.metadata.tally_mut(room).losses.on_rebuilt(value_count, &lost_subjects, now);
+    }
+    Ok(())
 }
 
 /// Adds a message to the record of its run if it is missing there. Members learn of a message only from that

@@ -1,6 +1,6 @@
 //! Reads and writes the table `runs`.
 //!
-//! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
+//! The record of a run outlives its messages, so that they are not delivered again. Records of runs that have
 //! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
 //!
 //! Three columns repeat fields of the record for the indexes: `changed` is [`Run::last_change`], `said` is
@@ -71,6 +71,10 @@ struct Record {
     since_join: Option<PartSinceJoin>,
     #[prost(message, optional, tag = "15")]
     unseen: Option<UnseenStart>,
+    #[prost(uint32, tag = "20")]
+    chat_dropped_until: u32,
+    #[prost(uint32, tag = "21")]
+    other_dropped_until: u32,
 }
 
 impl View<'_, '_> {
@@ -179,6 +183,16 @@ impl Writer<'_> {
         self.update_emptied([room, author, run]).map(drop)
     }
 
+    /// Raises [`Run::dropped_until`] in the record of a run, if the room has one.
+    pub(super) fn raise_dropped_until(&mut self, room: RoomId, id: RunId, until: [u32; 2]) -> Result<()> {
+        let Some(mut run) = self.view().run(room, id)? else { return Ok(()) };
+        run.raise_dropped_until(until);
+        let text = "UPDATE runs SET record = ? WHERE room = ? AND author = ? AND run = ?";
+        self.sql
+            .change(text, &[&encode_record(&encode(&run)), &room, &(id.0 as i64), &(id.1 as i64)])
+            .map(drop)
+    }
+
     /// Updates the column `emptied`, the time since which a run has had no message. Returns whether the run
     /// has no message left. A row without data, such as that of a denied author, does not count as a message.
     pub(super) fn update_emptied(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
@@ -234,6 +248,7 @@ impl Writer<'_> {
             if !self.sql.change(text, &[&room, &author, &run])? {
                 return Err(Failure::Damaged);
             }
+            self.unlist(room, (author as u64, run as u64), 0..u32::MAX)?;
             self.metadata.globals.empty_runs = self.metadata.globals.empty_runs.saturating_sub(1);
             self.space.count_changed_row(0);
         }
@@ -260,6 +275,7 @@ fn encode(run: &Run) -> Record {
         end,
         since_join,
         unseen,
+        dropped_until: [chat_dropped_until, other_dropped_until],
     } = *run;
     Record {
         author: author.to_bytes(),
@@ -280,6 +296,8 @@ fn encode(run: &Run) -> Record {
         exact_from: Some(received_messages.exact_from()),
         since_join,
         unseen,
+        chat_dropped_until,
+        other_dropped_until,
     }
 }
 
@@ -296,6 +314,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
         since_join: record.since_join,
         unseen: record.unseen,
+        dropped_until: [record.chat_dropped_until, record.other_dropped_until],
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, last_written_at)
     };
     for &[number, count] in record.received_messages.as_chunks().0 {

@@ -1,6 +1,6 @@
 -- A `time` is a timestamp less 2^63, so that it sorts as a signed number.
 -- A `record` is a protobuf message behind the first 4 bytes of its SHA-256.
--- subjects.rs adds the table `subjects` when it is first needed.
+-- subjects.rs adds the table `subjects` when it is first needed, and searching.rs the table `lost`.
 
 -- Row 0 is about the whole history, the others about one room each (books.rs).
 CREATE TABLE books(room INTEGER PRIMARY KEY, record);

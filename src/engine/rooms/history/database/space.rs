@@ -97,6 +97,8 @@ pub(super) struct Space {
     jobless_disk: JoblessDisk,
     /// A lower bound of the space that is left below the ceiling.
     spare_bytes: u64,
+    /// The used bytes of the main file, and the bytes by which they could grow, when the disk was last measured.
+    measured: (u64, u64),
     /// The size of a row of the index of subjects that has not fitted. The next eviction makes space for it too.
     pub(super) waiting_index_bytes: usize,
     /// An estimate of how much the transaction has changed.
@@ -163,18 +165,31 @@ impl Space {
         self.queue_ceiling = self.configured_limit.min(by_disk.queue);
         self.accepted_ceiling = self.configured_limit.min(by_disk.accepted);
         self.spare_bytes = self.ceiling - used;
+        self.measured = (used, self.spare_bytes);
         Ok(())
     }
 
-    /// Raises the limit of retained values if the disk has more space than at the latest transaction.
+    /// Measures the disk, and raises the limit of retained values if it has more space than at the latest
+    /// transaction.
     pub(super) fn look_for_space(&mut self, file: &File, size_limit: u64) -> Result<()> {
         let configured_limit = size_limit.saturating_sub(self.wal_limit);
-        if self.retained_ceiling < configured_limit {
-            let FileSize { total, .. } = self.measure(&Sql::new(&file.connection))?;
-            let ceiling = configured_limit.min(self.by_disk(file, total, size_limit).retained);
-            self.retained_ceiling = self.retained_ceiling.max(ceiling);
-        }
+        let FileSize { total, used } = self.measure(&Sql::new(&file.connection))?;
+        let by_disk = self.by_disk(file, total, size_limit);
+        self.retained_ceiling = self.retained_ceiling.max(configured_limit.min(by_disk.retained));
+        self.measured = (used, configured_limit.min(by_disk.usual).saturating_sub(used));
         Ok(())
+    }
+
+    /// Whether the main file can take messages of `bytes` bytes, or can at least double. A row may fill only half of
+    /// its page, and the margin keeps a disk that is always short from fetching what it has just evicted.
+    pub(super) fn has_spare_space(&self, bytes: u64) -> bool {
+        let (used, spare) = self.measured;
+        spare >= used.min(bytes.saturating_mul(2)) + self.min_file_bytes
+    }
+
+    /// Records that the disk has run short since it was measured.
+    pub(super) fn forget_spare_space(&mut self) {
+        self.measured = (0, 0);
     }
 
     fn disk_without_job(&self, file: &File, taken_bytes: u64, size_limit: u64) -> Option<Disk> {

@@ -34,11 +34,7 @@ impl<'sql> Writer<'sql> {
                 Write::Add(entry) => {
                     let is_new = self.find(room, entry.time, &entry.id)?.is_none();
                     if is_new {
-                        self.make_space(entry.size())?;
-                        let is_version_of_stored_message = self.replace(room, &entry)?;
-                        if !is_version_of_stored_message {
-                            self.add(room, &entry)?;
-                        }
+                        self.add_version(room, &entry)?;
                     } else if let Some(offset) = entry.offset {
                         self.set_offset(room, entry.time, &entry.id, offset)?;
                     }
@@ -49,6 +45,8 @@ impl<'sql> Writer<'sql> {
                         self.replace(room, &entry)?;
                     }
                 }
+                Write::Repair(entry) => self.repair(room, entry)?,
+                Write::MayLack(from) => self.metadata.tally_mut(room).losses.suspect(from),
                 Write::Offset(time, id, offset) => self.set_offset(room, time, &id, offset)?,
                 Write::Retain(entry) => {
                     // A full history still accepts a value that is no larger than the one that it replaces.
@@ -123,6 +121,13 @@ impl<'sql> Writer<'sql> {
         Ok(None)
     }
 
+    /// Stores a message whose ID the room does not have, which may be another version of a stored one.
+    pub(super) fn add_version(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
+        self.make_space(entry.size())?;
+        let is_version_of_stored_message = self.replace(room, entry)?;
+        if is_version_of_stored_message { Ok(()) } else { self.add(room, entry) }
+    }
+
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
         let tally = self.metadata.tally_mut(room);
@@ -168,8 +173,10 @@ impl<'sql> Writer<'sql> {
         for unmasked in self.view().subject_columns(room, entry.subject).skip(1) {
             self.release(room, unmasked)?;
         }
+        let is_new = self.value_size(room, entry.subject)?.is_none();
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
-        self.insert(text, is_imported.into(), room, entry)
+        self.insert(text, is_imported.into(), room, entry)?;
+        if is_new { self.on_value_added(room, entry.subject) } else { Ok(()) }
     }
 
     /// Inserts a row into `messages` or `retained`, which differ in their first column only: `seq` or
@@ -215,12 +222,14 @@ impl<'sql> Writer<'sql> {
     /// Removes the retained value that has this value in its column `subject`.
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
         self.space.count_changed_row(0);
-        self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
+        let is_removed =
+            self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject])?;
+        if is_removed { self.count_values(room, -1) } else { Ok(()) }
     }
 
     /// Sets the offset (the column `turn`) of a message and of its copy as a retained value, unless they have
     /// one.
-    fn set_offset(
+    pub(super) fn set_offset(
         &mut self,
         room: RoomId,
         time: Timestamp,

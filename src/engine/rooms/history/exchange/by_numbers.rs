@@ -19,6 +19,7 @@ use crate::{
             limits,
             link::{DataResponse, Link, Need},
             numbers,
+            query::Want,
             sync::{self, Step, Violation},
             window::Window,
         },
@@ -50,6 +51,8 @@ pub(crate) struct ByNumbers {
     /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted messages. The
     /// next exchange asks only for what has changed since that checkpoint.
     pub(crate) checkpoint: Option<Checkpoint>,
+    /// The messages that this node has asked for because its disk has lost them.
+    pub(crate) lost: Vec<Want>,
     /// Whether the peer has more runs or messages.
     pub(crate) has_more: bool,
     /// Whether the peer was sent all that it wants.
@@ -87,7 +90,9 @@ pub(super) async fn compare(
     // The checkpoint after the peer's runs, and whether more runs follow. `None` if the peer has offered
     // none.
     let peer_header = numbers::decode_runs_header(&mut &peer_runs[..]);
-    let peer_wants = trade_ranges(stream, link.get(room, peer, Need::Wants(peer_runs)).await?.bytes).await?;
+    let own_wants = link.get(room, peer, Need::Wants(peer_runs)).await?;
+    outcome.lost = own_wants.found.lost;
+    let peer_wants = trade_ranges(stream, own_wants.bytes).await?;
     // The initiator's messages have a fixed limit. The window limits the responder's.
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }

@@ -33,6 +33,7 @@ use crate::{
             service::{
                 Context,
                 recovered::{Fetch, accept_recovered, accept_version},
+                repair::accept_if_lost,
                 retaining,
                 room_log::RoomLog,
                 shared::Shared,
@@ -147,6 +148,11 @@ impl Intake {
             if accept_previewed(fetched, shared, cx) {
                 return;
             }
+        }
+        let at = fetched.validated_count;
+        if features::HISTORY.is_built && accept_if_lost(&fetched.ended, at, fetched.datings[at], shared, cx) {
+            fetched.validated_count += 1;
+            return;
         }
         match self.accept_fetched(fetched, shared, cx) {
             Ok(is_new) => {

@@ -46,7 +46,12 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{presentation::present, privacy::decode_batch, shared::Shared},
+            service::{
+                presentation::present,
+                privacy::decode_batch,
+                repair::{awaits_repair, take_repaired_query},
+                shared::Shared,
+            },
         },
     },
 };
@@ -75,6 +80,8 @@ enum Kind {
     Log,
     /// Messages that were appended late, but that their author wrote before the message at the bookmark.
     Detour,
+    /// Messages before the bookmark that were a gap for the reader, and that the disk has since got back.
+    Repaired,
     /// [Shed](Entry::shed_bytes) retained values, with their envelopes.
     Values,
 }
@@ -204,6 +211,12 @@ impl Readers {
             feed.finish_catching_up(queue);
             return Next::Later;
         };
+        if features::HISTORY.is_built && awaits_repair(feed, shared) {
+            self.pages.retain(|page| !page.is_for(feed));
+            feed.seeks_repaired = true;
+            feed.is_paused = true;
+            return Next::Later;
+        }
         // The page of a paused detour is outdated if late messages were appended during the pause.
         let is_outdated = |page: &Page| {
             page.kind == Kind::Detour && was_paused && page.log_length <= state.order.ledger.late_offset
@@ -211,7 +224,10 @@ impl Readers {
         let kept = self.pages.extract_if(.., |page| page.is_for(feed)).next();
         let next = match kept {
             Some(page) if !is_outdated(&page) => Next::Page(page),
-            _ => next_page(feed, &state.order, shared),
+            _ => match take_repaired_query(feed, shared) {
+                Some(query) => Next::Query(query, Page { kind: Kind::Repaired, ..Page::new(feed, 0) }),
+                None => next_page(feed, &state.order, shared),
+            },
         };
         let Next::Page(page) = next else { return next };
         read_page(feed, queue, page, &state.order, shared)
@@ -268,7 +284,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
 fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
     let room = &feed.room.clone();
     let now = shared.clocks.time();
-    let is_detour = page.kind == Kind::Detour;
+    let is_detour = page.kind != Kind::Log;
     let mut has_progressed = false;
     while let Some(entry) = page.entries.front() {
         let message = entry.message_info();
@@ -297,7 +313,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         let mark = if is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&message) && !is_skipped_as_expired;
         if is_wanted
-            && offsets.end > bookmark
+            && (offsets.end <= bookmark) == (page.kind == Kind::Repaired)
             && let Some((_, origin)) = entry.offset
             && let Some(mut batch) =
                 decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)
@@ -337,13 +353,28 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         feed.bookmark = Some(mark);
         page.entries.pop_front();
     }
-    if is_detour && !has_progressed {
+    finish_page(feed, queue, &page, has_progressed, order, shared);
+    Next::Later
+}
+
+/// Decides how a reader continues after a page. `has_progressed` is set if the reader has got or left out any of
+/// its messages.
+fn finish_page(
+    feed: &mut Feed,
+    queue: &mut Queue,
+    page: &Page,
+    has_progressed: bool,
+    order: &Order,
+    shared: &Shared,
+) {
+    if page.kind == Kind::Repaired {
+        feed.seeks_repaired |= has_progressed && page.has_more;
+    } else if page.kind == Kind::Detour && !has_progressed {
         // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
         feed.fruitless_search = feed.bookmark.map(|bookmark| (bookmark, page.log_length));
-    } else if !is_detour && !page.has_more {
+    } else if page.kind == Kind::Log && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
     }
-    Next::Later
 }
 
 /// Whether an entry may be left out for a reader once it has expired. That is so for a new follower if the

@@ -32,7 +32,7 @@ use crate::{
                 ledger::{Checkpoint, undelivered::Undelivered},
                 link::{DataRequest, DataResponse, Link, Need},
                 numbers::{self, Interest},
-                query::{Found, Query},
+                query::{Found, Query, Want},
                 window::Window,
             },
             limits,
@@ -85,8 +85,11 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     let has_disk = shared.log.has_disk();
     let mut query = match errand.need {
         Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
-        // The disk is asked only if the ledger has dropped some runs from memory (`forgotten_end > 0`).
-        Need::Wants(ref runs) if has_disk && ledger.forgotten_end > 0 => {
+        // The disk is asked only if the ledger has dropped some runs from memory (`forgotten_end > 0`), or if
+        // the disk has lost messages.
+        Need::Wants(ref runs)
+            if has_disk && (ledger.forgotten_end > 0 || shared.log.wants_lost_messages(room)) =>
+        {
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
         Need::Messages(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
@@ -152,7 +155,12 @@ fn supply(
             response.found.runs = Vec::new();
         }
         Need::Wants(runs) => {
-            response.bytes = wants(&room, &peer, &runs, shared).unwrap_or_default();
+            if let Some(found) = found
+                && shared.log.wants_lost_messages(&room)
+            {
+                response.found.lost = found.lost;
+            }
+            response.bytes = wants(&room, &peer, &runs, &response.found.lost, shared).unwrap_or_default();
         }
         Need::Messages(_, bytes) => {
             response.found = found.unwrap_or_default();
@@ -211,8 +219,9 @@ fn respond(room: &Room, mut response: DataResponse, answer: oneshot::Sender<Data
     let _ = answer.send(response);
 }
 
-/// Encodes which messages this node wants of the `runs` that a neighbour has listed.
-fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
+/// Encodes which messages this node wants of the `runs` that a neighbour has listed. `lost` are the
+/// messages of those runs that the disk has lost.
+fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], shared: &Shared) -> Option<Vec<u8>> {
     let order = &shared.log.logged(room)?.order;
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
@@ -236,6 +245,9 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
             want.since = floor;
             shared.log.report_floor(room);
         }
+    }
+    if features::HISTORY.is_built {
+        numbers::add_lost(&mut wants, lost);
     }
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }

@@ -75,8 +75,10 @@ pub(super) struct Store {
     pub(super) rooms_keeping_chat: Vec<Room>,
     /// The rooms of which the disk knows that they lack retained values.
     pub(super) rooms_lacking_values: Vec<Room>,
-    /// While a room lacks retained values: when the disk is next measured.
+    /// While a room lacks messages for want of space: when the disk is next measured.
     pub(super) next_look_at: Option<Instant>,
+    /// Until when readers may wait for lost messages.
+    pub(super) repair_deadline: Option<Instant>,
     /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry_at: Option<Instant>,
     /// New versions of messages that are not committed yet. The messages themselves may not be in memory.
@@ -169,6 +171,7 @@ impl Store {
             rooms_keeping_chat: Vec::new(),
             rooms_lacking_values: Vec::new(),
             next_look_at: None,
+            repair_deadline: None,
             first_expiry_at: Some(now + FIRST_EXPIRY),
             uncommitted_replacements: Vec::new(),
             imported_replacements: imported,
@@ -369,6 +372,7 @@ impl Store {
             self.archive.next_timeout(now),
             self.archive.next_measurement(),
             self.next_look_at,
+            self.repair_deadline,
             self.first_expiry_at,
         ]
         .into_iter()
@@ -652,11 +656,21 @@ impl RoomLog {
                 let messages =
                     history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
                 let values = history.retained(&room).filter(|entry| !entry.is_shed());
-                let values = values.filter(is_new).cloned().map(Write::Retain);
+                // A rebuild may have lost values that the memory still has.
+                let has_lost_values = archive.extent(&room).is_some_and(|extent| extent.has_lost_values);
+                let values =
+                    values.filter(|value| has_lost_values || is_new(value)).cloned().map(Write::Retain);
+                let ledger = self
+                    .rooms
+                    .get(&room)
+                    .map(|state| &state.order.ledger)
+                    .or(store.parked_ledgers.get(&room));
+                let unstored = stored_length..ledger.map_or(0, |ledger| ledger.counts.length);
+                let loss = (!history.has_offsets(&room, unstored)).then_some(Write::MayLack(stored_length));
                 let rule = store.rooms_keeping_chat.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
                 let lack = store.rooms_lacking_values.contains(&room).then_some(Write::LacksValues(true));
-                for write in messages.chain(values).chain(rule).chain(denials).chain(lack) {
+                for write in messages.chain(values).chain(rule).chain(denials).chain(lack).chain(loss) {
                     archive.write(&room, write, now);
                 }
             }

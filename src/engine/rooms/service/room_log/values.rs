@@ -15,7 +15,8 @@ use crate::{
 /// memory.
 const LOW_MEMORY_DIVISOR: usize = 4;
 
-/// Interval at which the disk is measured while a room lacks retained values. Otherwise only a write measures it.
+/// Interval at which the disk is measured while a room lacks messages for want of space. Otherwise only a write
+/// measures it.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl RoomLog {
@@ -50,13 +51,15 @@ impl RoomLog {
         self.history.on_value_dropped(room);
     }
 
-    /// Measures the disk if that is due, since another program may have made space for the values that are lacking.
+    /// Measures the disk if that is due, since another program may have made space for what is lacking.
     pub(super) fn look_for_space(&mut self, now: Instant) {
         let Some(store) = self.store_mut() else { return };
         if store.next_look_at.take_if(|due| *due <= now).is_some() {
             store.archive.measure();
         }
-        if store.next_look_at.is_none() && !store.rooms_lacking_values.is_empty() {
+        if store.next_look_at.is_none()
+            && (!store.rooms_lacking_values.is_empty() || store.archive.awaits_space())
+        {
             store.next_look_at = Some(now + LOOK_INTERVAL);
         }
     }
