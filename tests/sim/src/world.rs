@@ -61,7 +61,7 @@ pub struct World {
     clients: Vec<Client>,
     mqtt_clients: Vec<MqttClient>,
     trace: Trace,
-    /// The sum of the times given to [`World::rest`].
+    /// The sum of the times given to [`World::rest`] and [`World::idle`].
     rested: Duration,
 }
 
@@ -262,6 +262,16 @@ impl World {
         self.rested += time;
         for machine in &mut self.kernel.machines {
             machine.clock.add_suspension(time);
+        }
+    }
+
+    /// Lets a long time pass at no cost, which counts as running time for all nodes. Each timer that it covers fires
+    /// only once, at its end. [`World::now`] does not count it.
+    pub fn idle(&mut self, time: Duration) {
+        self.note(&format!("all machines idle for {time:?}"));
+        self.rested += time;
+        for machine in &mut self.kernel.machines {
+            machine.clock.advance(time);
         }
     }
 

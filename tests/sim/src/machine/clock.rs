@@ -75,6 +75,12 @@ impl Clock {
         });
     }
 
+    /// Advances all clocks, the monotonic one too.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        self.offset_ns += nanos(time);
+        self.change(|page| page.monotonic_ns += nanos(time));
+    }
+
     /// Sets the wall clock to a time since 1970.
     pub(crate) fn set_wall(&mut self, wall: Duration, now: Duration) {
         let monotonic_ns = nanos(now) + self.offset_ns;

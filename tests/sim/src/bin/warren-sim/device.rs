@@ -1,21 +1,21 @@
 //! A device while its scenario runs: its node, the client that publishes there, and the clients that read.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use fastrand::Rng;
 use serde_json::{Value, json};
-use warren_sim::{CrashPoint, Event, Follower, MachineId, MqttId, MqttMessage, Request, World};
+use warren_sim::{ClientId, CrashPoint, Event, Follower, MachineId, MqttId, MqttMessage, Request, World};
 
 use crate::{
-    plan::{self, Ending, Flood, Plan, Role, Storage},
-    record::{DeviceRecord, Message, Outcome, Run, RunEnd},
+    damage,
+    plan::{self, Ending, Flood, Plan, Role, Start, Storage, Topic},
+    record::{DeviceRecord, Message, Outcome, Run, RunEnd, Visit},
 };
 
 pub(crate) const ROOM: &str = "den";
+
+/// The directory of a history on disk.
+const HISTORY: &str = "state/room-history";
 
 /// The messages that may wait for their answers. A real publisher would wait, too.
 const MOST_UNANSWERED: usize = 40;
@@ -37,11 +37,13 @@ pub(crate) struct Device {
     /// How the node is about to end.
     ending: Option<Ending>,
     follower: Follower,
+    /// The visitors that are reading, with their `follow` commands.
+    visitors: Vec<(Start, ClientId, Request)>,
     /// The rate of its readers in bytes a second, if that is limited.
     read_rate: Option<usize>,
     mqtt_publisher: Option<MqttId>,
-    /// Each connection of the persistent MQTT session, with the packet identifier of its subscription.
-    mqtt_subscribers: Vec<(MqttId, u16)>,
+    /// Each connection of the persistent MQTT session, with the packet identifier of its subscription if it has made one.
+    mqtt_subscribers: Vec<(MqttId, Option<u16>)>,
     /// Messages without an answer, by their numbers.
     unanswered: Vec<(usize, Receipt)>,
     record: DeviceRecord,
@@ -65,6 +67,7 @@ impl Device {
             options: Vec::new(),
             ending: None,
             follower: Follower::new(machine, json!({"room": ROOM, "since": 0, "late": plan.reads_late})),
+            visitors: Vec::new(),
             read_rate: None,
             mqtt_publisher: None,
             mqtt_subscribers: Vec::new(),
@@ -77,8 +80,8 @@ impl Device {
     /// Returns the options that do not depend on other devices.
     pub(crate) fn own_options(&self, plan: &Plan) -> Vec<String> {
         let mut options = match self.plan.storage {
-            Storage::Synced => vec!["--history", "state/room-history", "--sync", "always"],
-            Storage::Lazy => vec!["--history", "state/room-history", "--sync", "lazy"],
+            Storage::Synced => vec!["--history", HISTORY, "--sync", "always"],
+            Storage::Lazy => vec!["--history", HISTORY, "--sync", "lazy"],
             Storage::Memory => vec!["--no-remember"],
         };
         let keep = self.plan.keep.map(|keep| format!("{}s", keep.as_secs()));
@@ -106,14 +109,28 @@ impl Device {
 
     pub(crate) fn start(&mut self, world: &mut World) {
         if self.plan.role == Role::Ephemeral {
-            // It fails before the first start.
-            let _ = fs::remove_dir_all(world.directory(self.machine).join("state"));
+            self.lose_state(world);
         }
         if self.plan.reads_anew {
             self.follower = Follower::new(self.machine, json!({"room": ROOM, "late": self.plan.reads_late}));
         }
         world.launch(self.machine, &self.options.iter().map(String::as_str).collect::<Vec<_>>());
         self.record.runs.push(Run { started: world.now(), ..Run::default() });
+    }
+
+    /// Deletes the state directory of a node that does not run.
+    pub(crate) fn lose_state(&self, world: &World) {
+        // It fails before the first start.
+        let _ = fs::remove_dir_all(world.directory(self.machine).join("state"));
+    }
+
+    /// Damages the database of a node that does not run.
+    pub(crate) fn damage(&mut self, world: &mut World, pages: u32, hits_only_rows: bool) {
+        let path = world.directory(self.machine).join(HISTORY).join("history.db");
+        let numbers = damage::damage_pages(&path, pages, hits_only_rows, &mut self.rng);
+        world.note(&format!("{} has damage in the pages {numbers:?}", self.plan.name));
+        world.sync_disk(self.machine);
+        self.record.damages.push(world.now());
     }
 
     /// Begins to end the node. A crash happens at its crash point, which [`Device::attend`] notices.
@@ -178,26 +195,41 @@ impl Device {
             self.follower.reconnect(world);
         }
         if self.plan.is_broker {
-            if self.mqtt_publisher.is_none_or(|client| !world.mqtt_is_connected(client)) {
-                self.mqtt_publisher = world.mqtt_connect(self.machine, "sensor", false);
-            }
-            if self.mqtt_subscribers.last().is_none_or(|(client, _)| !world.mqtt_is_connected(*client))
-                && let Some(client) = world.mqtt_connect(self.machine, "collector", true)
-            {
-                self.mqtt_subscribers.push((client, world.mqtt_subscribe(client, "#")));
-            }
+            self.connect_mqtt_clients(world);
         }
         if self.read_rate.is_some() {
             self.set_read_rate(world, self.read_rate);
         }
-        if self.record.mqtt_subscribed.is_none()
-            && self
-                .mqtt_subscribers
-                .iter()
-                .any(|(client, packet)| world.mqtt_is_acknowledged(*client, *packet))
-        {
-            self.record.mqtt_subscribed = Some(world.now());
+    }
+
+    pub(crate) fn begin_visit(&mut self, world: &mut World, start: Start) {
+        if !world.is_ready(self.machine) || self.ending.is_some() {
+            return;
         }
+        let mut command = json!({"cmd": "follow", "room": ROOM, "filter": "#"});
+        match start {
+            Start::Now => {}
+            Start::Retained => command["last"] = true.into(),
+            Start::Beginning => {
+                command["since"] = 0.into();
+                command["late"] = true.into();
+            }
+        }
+        let client = world.connect(self.machine);
+        self.visitors.push((start, client, world.send(client, command)));
+    }
+
+    pub(crate) fn end_visit(&mut self, world: &mut World, start: Start) {
+        let Some(index) = self.visitors.iter().position(|visitor| visitor.0 == start) else { return };
+        let (_, client, request) = self.visitors.remove(index);
+        if let Some(answer) = world.answer(request)
+            && answer.is("ok")
+            && world.is_connected(client)
+        {
+            let events = world.events(client).iter().skip_while(|event| *event != answer).cloned().collect();
+            self.record.visits.push(Visit { start, time: answer.time..world.now(), events });
+        }
+        world.disconnect(client);
     }
 
     pub(crate) fn restart_reader(&mut self, world: &mut World) {
@@ -230,8 +262,14 @@ impl Device {
     }
 
     /// Publishes one message of a flood.
-    pub(crate) fn publish_flood(&mut self, world: &mut World, flood: Flood) {
-        let subject = format!("{}/flood/{}", self.plan.name, self.record.messages.len());
+    pub(crate) fn publish_flood(&mut self, world: &mut World, plan: &Plan, flood: Flood) {
+        let subject = match (flood.topic, self.rng.choice(plan.leaves().collect::<Vec<_>>())) {
+            (Topic::Own, _) => format!("{}/flood/{}", self.plan.name, self.record.messages.len()),
+            (Topic::Leaves(word), Some(leaf)) if self.rng.bool() => {
+                format!("to/{}/{word}", plan.devices[leaf].name)
+            }
+            (Topic::Leaves(word), _) => format!("all/{word}"),
+        };
         self.publish(world, subject, flood.is_retained, flood.bytes);
     }
 
@@ -286,6 +324,26 @@ impl Device {
         }
     }
 
+    /// Some clients subscribe at each connection, and others only if the broker has no session for them.
+    fn connect_mqtt_clients(&mut self, world: &mut World) {
+        if self.mqtt_publisher.is_none_or(|client| !world.mqtt_is_connected(client)) {
+            self.mqtt_publisher = world.mqtt_connect(self.machine, "sensor", false);
+        }
+        if self.mqtt_subscribers.last().is_none_or(|(client, _)| !world.mqtt_is_connected(*client))
+            && let Some(client) = world.mqtt_connect(self.machine, "collector", true)
+        {
+            let subscribes = self.record.mqtt_subscribed.is_none() || self.rng.bool();
+            self.mqtt_subscribers.push((client, subscribes.then(|| world.mqtt_subscribe(client, "#"))));
+        }
+        let Some((client, subscription)) = self.mqtt_subscribers.last_mut() else { return };
+        if world.mqtt_had_session(*client) == Some(false) {
+            subscription.get_or_insert_with(|| world.mqtt_subscribe(*client, "#"));
+        }
+        if subscription.is_some_and(|packet| world.mqtt_is_acknowledged(*client, packet)) {
+            self.record.mqtt_subscribed.get_or_insert(world.now());
+        }
+    }
+
     fn ask_for_retained(&self, world: &mut World) -> BTreeMap<String, String> {
         let command =
             json!({"cmd": "history", "room": ROOM, "subject": "#", "retained": true, "limit": u32::MAX});
@@ -294,14 +352,16 @@ impl Device {
         answer.list("messages").iter().map(|message| (subject_of(message), unpadded_text(message))).collect()
     }
 
-    fn ask_for_history(&self, world: &mut World) -> BTreeSet<String> {
-        let mut texts = BTreeSet::new();
+    fn ask_for_history(&self, world: &mut World) -> BTreeMap<String, usize> {
+        let mut texts = BTreeMap::new();
         let mut command = json!({"cmd": "history", "room": ROOM, "subject": "#", "limit": 1000});
         loop {
             let page = world.ask(self.machine, command.clone());
             let times = page.list("messages").iter().filter_map(|message| message["timeMs"].as_u64());
             let Some(oldest) = times.min() else { return texts };
-            texts.extend(page.list("messages").iter().map(unpadded_text));
+            for message in page.list("messages") {
+                *texts.entry(unpadded_text(message)).or_default() += 1;
+            }
             command["before"] = oldest.into();
         }
     }

@@ -32,8 +32,8 @@ const STOP_TIME: Duration = Duration::from_secs(60);
 /// The time between two attempts of a client to connect.
 const CLIENT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The time between two looks at whether a stopping node has ended.
-const START_INTERVAL: Duration = Duration::from_millis(200);
+/// The time between two looks at whether a stopping node has ended, or a command has its answer.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time between two decisions whether each device publishes.
 const TRAFFIC_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,6 +51,16 @@ enum Action {
     Join(usize),
     /// Starts the node as soon as it has ended, and at the latest by the given time.
     Start(usize, Duration),
+    /// Damages the database as soon as the node has stopped, and starts the node.
+    Damage {
+        index: usize,
+        pages: u32,
+        hits_only_rows: bool,
+    },
+    /// Makes an invitation at the owner, to revoke it.
+    ChangeKey,
+    /// Revokes the invitation as soon as this command has returned it.
+    Revoke(Request),
     End(usize, Ending),
     FinishCrash(usize),
     Publish(usize),
@@ -82,19 +92,22 @@ pub(crate) struct Director<'a> {
 }
 
 impl<'a> Director<'a> {
-    pub(crate) fn play(world: &'a mut World, plan: &'a Plan) -> Result<(), Violation> {
+    /// Returns the promises that the run has broken.
+    pub(crate) fn play(world: &'a mut World, plan: &'a Plan) -> Vec<Violation> {
         let mut director = Director::new(world, plan);
         director.create_room();
         director.schedule_plan();
-        let mut verdict = Ok(());
+        let mut violations = Vec::new();
         for delay in VERDICT_DELAYS {
-            director.run_to(plan.faults_end + delay)?;
-            verdict = oracle::judge(&director.record());
-            if verdict.as_ref().err().is_none_or(|violation| !violation.promise.can_be_kept_later()) {
+            if let Err(violation) = director.run_to(plan.faults_end + delay) {
+                return vec![violation];
+            }
+            violations = oracle::judge(&director.record());
+            if !violations.iter().any(|violation| violation.promise.can_be_kept_later()) {
                 break;
             }
         }
-        verdict
+        violations
     }
 
     fn new(world: &'a mut World, plan: &'a Plan) -> Self {
@@ -224,6 +237,15 @@ impl<'a> Director<'a> {
         match action {
             Action::Join(index) => self.join(index),
             Action::Start(index, deadline) => return self.start(index, deadline),
+            Action::Damage { index, .. } if self.world.is_running(self.devices[index].machine) => {
+                self.schedule_in(RETRY_INTERVAL, action);
+            }
+            Action::Damage { index, pages, hits_only_rows } => {
+                self.devices[index].damage(self.world, pages, hits_only_rows);
+                self.schedule_start(index, now);
+            }
+            Action::ChangeKey => self.change_key(),
+            Action::Revoke(invite) => self.revoke(invite),
             Action::End(index, ending) => self.end(index, ending),
             Action::FinishCrash(index) => self.devices[index].finish_crash(self.world),
             Action::Traffic if now < self.plan.faults_end => {
@@ -233,7 +255,9 @@ impl<'a> Director<'a> {
             Action::Traffic => {}
             Action::Publish(index) => self.devices[index].publish_any(self.world, self.plan),
             Action::Burst(index) => self.burst(index),
-            Action::PublishFlood(index, flood) => self.devices[index].publish_flood(self.world, flood),
+            Action::PublishFlood(index, flood) => {
+                self.devices[index].publish_flood(self.world, self.plan, flood)
+            }
             Action::ConnectClients => {
                 for device in &mut self.devices {
                     device.connect_clients(self.world);
@@ -277,11 +301,11 @@ impl<'a> Director<'a> {
         let cannot_store_key =
             device.plan.role == Role::Ephemeral && self.world.disk_faults(device.machine).error.is_some();
         if cannot_store_key && !self.world.is_running(device.machine) {
-            self.schedule_in(START_INTERVAL, Action::Start(index, deadline));
+            self.schedule_in(RETRY_INTERVAL, Action::Start(index, deadline));
         } else if !self.world.is_running(device.machine) {
             device.start(self.world);
         } else if device.is_ending() && self.world.now() < deadline {
-            self.schedule_in(START_INTERVAL, Action::Start(index, deadline));
+            self.schedule_in(RETRY_INTERVAL, Action::Start(index, deadline));
         } else if device.is_ending() {
             let text = format!("{} has not ended after SIGTERM", device.plan.name);
             return Err(Violation { promise: Promise::Ends, time: self.world.now(), text });
@@ -330,13 +354,14 @@ impl<'a> Director<'a> {
                 self.world.change_link(machine, other, |link| link.bytes_per_second = bytes_per_second);
             }
             FaultKind::Restart(ending) => return self.end(index, ending),
-            FaultKind::RestartsInOutage { count, ending } => {
-                self.change_cuts(index, &self.plan.all_but(index), false, 1);
+            FaultKind::Restarts { count, ending, is_cut_off } => {
+                self.change_cuts(index, &self.plan.all_but(index), false, i32::from(is_cut_off));
                 self.schedule_restarts(index, count, ending, &fault.time);
             }
+            FaultKind::Damage { .. } => return self.end(index, Ending::Stop),
             FaultKind::Pause => self.world.pause(machine),
             FaultKind::Suspend => self.world.suspend(machine),
-            FaultKind::Restore => {
+            FaultKind::Restore { .. } => {
                 self.world.command(machine, &["backup", "--state-dir", "state", "--replace", BACKUP_FILE]);
             }
             FaultKind::SlowDisk { sync_time } => self.world.disk_faults(machine).sync_time = sync_time,
@@ -344,12 +369,12 @@ impl<'a> Director<'a> {
             FaultKind::FailingDisk(error) => self.world.disk_faults(machine).error = Some(error),
             FaultKind::FullDisk { free_bytes } => self.world.fill_disk(machine, free_bytes),
             FaultKind::Flood(flood) => {
-                let interval = (fault.time.end - fault.time.start) / flood.count;
-                for number in 0..flood.count {
-                    self.schedule_in(number * interval, Action::PublishFlood(index, flood));
-                }
+                self.schedule_evenly(flood.count, &fault.time, || Action::PublishFlood(index, flood));
             }
+            FaultKind::KeyChanges(count) => self.schedule_evenly(count, &fault.time, || Action::ChangeKey),
+            FaultKind::Visit(start) => return self.devices[index].begin_visit(self.world, start),
             FaultKind::Rest(time) => self.world.rest(time),
+            FaultKind::IdleDays(time) => self.world.idle(time),
             FaultKind::WrongClock { seconds_ahead } => {
                 let error = Duration::from_secs(seconds_ahead.unsigned_abs());
                 let right = self.world.true_time();
@@ -381,15 +406,18 @@ impl<'a> Director<'a> {
                     .change_link(machine, self.devices[other].machine, |link| link.bytes_per_second = usual);
             }
             FaultKind::Restart(_) => self.schedule_start(index, self.world.now()),
-            FaultKind::RestartsInOutage { .. } => {
-                self.change_cuts(index, &self.plan.all_but(index), false, -1)
+            FaultKind::Restarts { is_cut_off, .. } => {
+                self.change_cuts(index, &self.plan.all_but(index), false, -i32::from(is_cut_off));
+            }
+            FaultKind::Damage { pages, hits_only_rows } => {
+                self.schedule_in(Duration::ZERO, Action::Damage { index, pages, hits_only_rows });
             }
             FaultKind::Pause => self.world.resume(machine),
             FaultKind::Suspend => {
                 self.world.wake(machine);
                 self.burst(index);
             }
-            FaultKind::Restore => self.restore(index),
+            FaultKind::Restore { is_disk_lost } => self.restore(index, is_disk_lost),
             FaultKind::SlowDisk { .. }
             | FaultKind::HangingDisk
             | FaultKind::FailingDisk(_)
@@ -400,7 +428,12 @@ impl<'a> Director<'a> {
             FaultKind::WrongClock { .. } => self.world.set_wall_clock(machine, self.world.true_time()),
             FaultKind::Load(_) => self.world.set_slowdown(machine, 1),
             FaultKind::SlowReaders(_) => self.devices[index].set_read_rate(self.world, None),
-            FaultKind::Removal | FaultKind::Flood(_) | FaultKind::Rest(_) => {}
+            FaultKind::Visit(start) => self.devices[index].end_visit(self.world, start),
+            FaultKind::Removal
+            | FaultKind::Flood(_)
+            | FaultKind::KeyChanges(_)
+            | FaultKind::Rest(_)
+            | FaultKind::IdleDays(_) => {}
         }
     }
 
@@ -409,10 +442,20 @@ impl<'a> Director<'a> {
         self.devices[index].rng = Rng::with_seed(self.plan.seed ^ time.as_nanos() as u64).fork();
     }
 
+    fn schedule_evenly(&mut self, count: u32, time: &Range<Duration>, action: impl Fn() -> Action) {
+        let interval = (time.end - time.start) / count;
+        for number in 0..count {
+            self.schedule_in(number * interval, action());
+        }
+    }
+
     fn schedule_restarts(&mut self, index: usize, count: u32, ending: Ending, time: &Range<Duration>) {
         let interval = (time.end - time.start) / count;
         for restart in 0..count {
             let end = time.start + restart * interval;
+            if self.plan.devices[index].role == Role::Member {
+                self.schedule(end - interval / 8, Action::PublishFlood(index, Flood::COMMANDS));
+            }
             self.schedule(end, Action::End(index, ending));
             self.schedule_start(index, end + interval / 2);
         }
@@ -448,13 +491,38 @@ impl<'a> Director<'a> {
         }
     }
 
-    fn restore(&mut self, index: usize) {
+    fn change_key(&mut self) {
+        let machine = self.devices[OWNER].machine;
+        if self.world.is_ready(machine) {
+            let invite = self.world.submit(machine, json!({"cmd": "invite", "room": ROOM, "role": "member"}));
+            self.schedule_in(RETRY_INTERVAL, Action::Revoke(invite));
+        }
+    }
+
+    fn revoke(&mut self, invite: Request) {
+        let machine = self.devices[OWNER].machine;
+        if self.world.is_pending(invite) {
+            self.schedule_in(RETRY_INTERVAL, Action::Revoke(invite));
+        } else if let Some(answer) = self.world.answer(invite)
+            && answer.is("ok")
+            && self.world.is_ready(machine)
+        {
+            let command =
+                json!({"cmd": "revoke_invitation", "room": ROOM, "invitation": answer["invitationId"]});
+            self.world.submit(machine, command);
+        }
+    }
+
+    fn restore(&mut self, index: usize, is_disk_lost: bool) {
         let device = &mut self.devices[index];
         if !self.world.directory(device.machine).join(BACKUP_FILE).exists() {
             return;
         }
         device.begin_to_end(self.world, SUDDEN_POWER_CUT);
         device.finish_crash(self.world);
+        if is_disk_lost {
+            device.lose_state(self.world);
+        }
         let output = self
             .world
             .command(device.machine, &["restore", "--state-dir", "state", "--replace", BACKUP_FILE]);

@@ -1,5 +1,6 @@
 //! Runs seeded scenarios of whole rooms in the simulation, and checks the promises of the manual.
 
+mod damage;
 mod device;
 mod director;
 mod oracle;
@@ -8,6 +9,7 @@ mod record;
 mod shrink;
 
 use std::{
+    collections::BTreeMap,
     env,
     ops::Range,
     panic::{self, AssertUnwindSafe},
@@ -61,7 +63,8 @@ struct Options {
 
 /// The result of one run.
 struct Report {
-    verdict: Result<(), Violation>,
+    /// At most one for each promise.
+    violations: Vec<Violation>,
     hash: u64,
     virtual_time: Duration,
     trace: String,
@@ -71,6 +74,8 @@ struct Report {
 struct Totals {
     passed: usize,
     failed: usize,
+    /// The seeds that have broken each promise.
+    breaches: BTreeMap<Promise, Vec<u64>>,
     virtual_time: Duration,
     real_time: Duration,
 }
@@ -125,6 +130,9 @@ fn main() -> ExitCode {
     });
     let totals = totals.lock().expect("no thread has panicked");
     let speed = totals.virtual_time.div_duration_f64(totals.real_time);
+    for (promise, seeds) in &totals.breaches {
+        println!("{promise}: broken by {} of the seeds, first by {}", seeds.len(), seeds[0]);
+    }
     println!("Each job ran {speed:.0} virtual seconds in a real one.");
     println!("simulation: {} passed, {} failed", totals.passed, totals.failed);
     if totals.failed == 0 && totals.passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -154,7 +162,8 @@ fn run_seeds(options: &Options, seeds: &Mutex<Range<u64>>, totals: &Mutex<Totals
         if options.trace {
             print!("{plan}{}", report.trace);
         }
-        let result = if report.verdict.is_ok() { "passed" } else { "FAILED" };
+        let has_passed = report.violations.is_empty();
+        let result = if has_passed { "passed" } else { "FAILED" };
         println!(
             "seed {seed}: {result}, {} nodes, hash {:016x}, {real_time:.1?}",
             plan.devices.len(),
@@ -164,10 +173,13 @@ fn run_seeds(options: &Options, seeds: &Mutex<Range<u64>>, totals: &Mutex<Totals
             let mut totals = totals.lock().expect("no thread has panicked");
             totals.virtual_time += report.virtual_time;
             totals.real_time += real_time;
-            totals.passed += usize::from(report.verdict.is_ok());
-            totals.failed += usize::from(report.verdict.is_err());
+            totals.passed += usize::from(has_passed);
+            totals.failed += usize::from(!has_passed);
+            for violation in &report.violations {
+                totals.breaches.entry(violation.promise).or_default().push(seed);
+            }
         }
-        if report.verdict.is_err() {
+        if !has_passed {
             if options.fail_fast {
                 *seeds.lock().expect("no thread has panicked") = 0..0;
             }
@@ -180,12 +192,13 @@ fn run(options: &Options, plan: &Plan) -> Report {
     warren_sim::simulate(options.program(), plan.seed, |world| {
         // The world panics if a node ends by itself or does not answer.
         let played = panic::catch_unwind(AssertUnwindSafe(|| Director::play(world, plan)));
-        let verdict = played.unwrap_or_else(|cause| {
+        let violations = played.unwrap_or_else(|cause| {
             let text = cause.downcast_ref::<String>().map_or("the simulation has panicked", String::as_str);
-            Err(Violation { promise: Promise::Ends, time: world.now(), text: text.into() })
+            vec![Violation { promise: Promise::Ends, time: world.now(), text: text.into() }]
         });
-        let trace = if options.trace || verdict.is_err() { world.trace(usize::MAX) } else { String::new() };
-        Report { verdict, hash: world.hash(), virtual_time: world.now(), trace }
+        let trace =
+            if options.trace || !violations.is_empty() { world.trace(usize::MAX) } else { String::new() };
+        Report { violations, hash: world.hash(), virtual_time: world.now(), trace }
     })
 }
 
@@ -193,7 +206,7 @@ fn run(options: &Options, plan: &Plan) -> Report {
 fn explain_failure(options: &Options, mut plan: Plan, mut report: Report) -> String {
     let mut faults: Vec<usize> = plan.faults.iter().map(|fault| fault.number).collect();
     if !options.no_shrink && options.faults.is_none() {
-        let promise = |report: &Report| report.verdict.as_ref().err().map(|violation| violation.promise);
+        let promise = |report: &Report| report.violations.first().map(|violation| violation.promise);
         faults = shrink::shrink(faults, |faults| {
             let attempt = run(options, &plan.with_faults(faults));
             let still_fails = promise(&attempt) == promise(&report);
@@ -204,7 +217,7 @@ fn explain_failure(options: &Options, mut plan: Plan, mut report: Report) -> Str
         });
         plan = plan.with_faults(&faults);
     }
-    let Err(Violation { promise, time, text }) = report.verdict else { return String::new() };
+    let Some(&Violation { time, .. }) = report.violations.first() else { return String::new() };
     let time_of = |line: &&str| line.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
     let before: Vec<_> =
         report.trace.lines().take_while(|line| time_of(line) <= Some(time.as_secs_f64() + 0.001)).collect();
@@ -215,8 +228,11 @@ fn explain_failure(options: &Options, mut plan: Plan, mut report: Report) -> Str
     let leaves = if plan.is_about_leaves { " --leaves" } else { "" };
     let warren =
         options.warren.as_ref().map(|path| format!(" --warren {}", path.display())).unwrap_or_default();
+    let describe =
+        |Violation { promise, time, text }| format!("seed {seed} breaks {promise} at {time:.3?}: {text}\n");
+    let breaches: String = report.violations.into_iter().map(describe).collect();
     format!(
-        "{events}\n{plan}seed {seed} breaks {promise:?} at {time:.3?}: {text}\n\
+        "{events}\n{plan}{breaches}\
          To see all events: tests/sim/run {seed}{leaves}{warren} --faults {numbers} --trace\n\n"
     )
 }

@@ -7,8 +7,9 @@ mod mqtt;
 mod output;
 mod privacy;
 mod retained;
+mod rules;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use warren_sim::Event;
 
@@ -28,15 +29,21 @@ pub(crate) struct Violation {
     pub(crate) text: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The five rules of delivery, and the further promises of the manual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Promise {
+    Age,
+    Identity,
+    Repair,
+    Completeness,
+    Promptness,
     /// A reader gets each message at most once.
     Once,
     /// A reader gets each author's messages in order, unless they are marked.
     InOrder,
     /// A reader gets each accepted message, or a gap for it.
     DeliveredOrReported,
-    /// An accepted message arrives, unless its author had no disk for it, or it has aged out after reaching a member.
+    /// An accepted message arrives, unless its author could not keep it.
     Arrives,
     /// A refused message never arrives.
     RefusedStaysUnsent,
@@ -48,6 +55,8 @@ pub(crate) enum Promise {
     NoNeedlessGap,
     /// All members end with the same retained messages.
     RetainedAgree,
+    /// A persistent MQTT session gets a late message, unless it has a later one of that author and topic.
+    LateByMqtt,
     /// A device reads only what it may.
     Privacy,
     /// Once the faults have ended, commands are answered and messages arrive.
@@ -59,14 +68,39 @@ pub(crate) enum Promise {
 impl Promise {
     /// Returns whether a violation can still be mended by waiting.
     pub(crate) fn can_be_kept_later(self) -> bool {
-        use Promise::{Arrives, DeliveredOrReported, Progress, RetainedAgree, RetainedStays};
-        matches!(self, DeliveredOrReported | Arrives | RetainedStays | RetainedAgree | Progress)
+        use Promise::{
+            Age, Arrives, DeliveredOrReported, Identity, Progress, Repair, RetainedAgree, RetainedStays,
+        };
+        matches!(
+            self,
+            Age | Identity
+                | Repair
+                | DeliveredOrReported
+                | Arrives
+                | RetainedStays
+                | RetainedAgree
+                | Progress
+        )
+    }
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Promise::Age => "rule 1 (age deletes no reading that a permanent member still lacks)",
+            Promise::Identity => "rule 2 (a message keeps one identity, and a restore undoes nothing)",
+            Promise::Repair => "rule 3 (a node repairs what it has lost)",
+            Promise::Completeness => "rule 4 (an incomplete answer never looks complete)",
+            Promise::Promptness => "rule 5 (new messages do not wait behind old ones)",
+            _ => return write!(f, "{self:?}"),
+        })
     }
 }
 
 type Verdict = Result<(), Violation>;
 
 /// A message as a reader has got it.
+#[derive(Clone, Copy)]
 struct Delivery<'a> {
     id: MessageId,
     event: &'a Event,
@@ -80,19 +114,23 @@ struct Oracle<'a> {
     receipts: Vec<BTreeMap<MessageId, Duration>>,
 }
 
-pub(crate) fn judge(record: &Record<'_>) -> Verdict {
-    let deliveries = record.devices.iter().map(|device| {
-        let identified = |event| Some(Delivery { id: record.identify(Event::text(event, "text"))?, event });
-        device.events.iter().filter_map(identified).collect()
-    });
+/// Returns a violation of each rule that is broken. If all five hold, it returns the first of any other promise.
+pub(crate) fn judge(record: &Record<'_>) -> Vec<Violation> {
+    let deliveries = record.devices.iter().map(|device| identified(record, &device.events));
     let receipts = record.devices.iter().map(|device| receipts_of(record, device));
     let oracle = Oracle { record, deliveries: deliveries.collect(), receipts: receipts.collect() };
-    let checks = [
+    let rules = [
+        Oracle::check_age,
+        Oracle::check_identity,
+        Oracle::check_repair,
+        Oracle::check_completeness,
+        Oracle::check_promptness,
+    ];
+    let others = [
         Oracle::check_privacy,
         Oracle::check_refusals,
-        Oracle::check_once,
         Oracle::check_order,
-        Oracle::check_output,
+        Oracle::check_output_order,
         Oracle::check_progress,
         Oracle::check_history,
         Oracle::check_losses,
@@ -101,13 +139,24 @@ pub(crate) fn judge(record: &Record<'_>) -> Verdict {
         Oracle::check_mqtt,
         Oracle::check_retained_stay,
         Oracle::check_retained_agree,
+        Oracle::check_once,
     ];
-    for check in checks {
-        for reader in 0..record.devices.len() {
-            check(&oracle, reader)?;
-        }
+    let apply = |check: fn(&_, usize) -> Verdict| {
+        (0..record.devices.len()).find_map(|device| check(&oracle, device).err())
+    };
+    let mut violations: Vec<_> = rules.into_iter().filter_map(apply).collect();
+    if violations.is_empty() {
+        violations.extend(others.into_iter().find_map(apply));
     }
-    Ok(())
+    violations
+}
+
+/// Returns the messages of the scenario among some events.
+fn identified<'a>(record: &Record<'_>, events: &'a [Event]) -> Vec<Delivery<'a>> {
+    events
+        .iter()
+        .filter_map(|event| Some(Delivery { id: record.identify(event.text("text"))?, event }))
+        .collect()
 }
 
 fn receipts_of(record: &Record<'_>, device: &DeviceRecord) -> BTreeMap<MessageId, Duration> {
@@ -198,9 +247,26 @@ impl Oracle<'_> {
         self.record.plan.devices[device].role == Role::Leaf
     }
 
+    /// Returns the member whose node has passed a message into the room. For a leaf's message that is the hub.
+    fn publisher(&self, id: MessageId) -> usize {
+        if self.is_leaf(id.author) { self.record.plan.hub } else { id.author }
+    }
+
+    fn other_members(&self, device: usize) -> impl Iterator<Item = usize> {
+        self.record.plan.all_but(device).into_iter().filter(|other| !self.is_leaf(*other))
+    }
+
     /// Finds the first delivery of a message to a reader.
     fn delivery(&self, reader: usize, id: MessageId) -> Option<&Delivery<'_>> {
         self.deliveries[reader].iter().find(|delivery| delivery.id == id)
+    }
+
+    /// Fails unless a list of messages is empty.
+    fn forbid(&self, promise: Promise, device: usize, text: &str, ids: &[MessageId]) -> Verdict {
+        match ids.first() {
+            Some(first) => self.fail(promise, self.record.message(*first).time, device, text, ids),
+            None => Ok(()),
+        }
     }
 
     fn fail(

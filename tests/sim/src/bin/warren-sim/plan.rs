@@ -1,5 +1,6 @@
 //! A scenario as a seed draws it: the devices, and the faults that happen to them.
 
+mod rules;
 mod themes;
 
 use std::{fmt, ops::Range, time::Duration};
@@ -7,13 +8,13 @@ use std::{fmt, ops::Range, time::Duration};
 use fastrand::Rng;
 use warren_sim::{CrashPoint, Errno};
 
-pub(crate) use self::themes::Flood;
 use self::themes::Theme;
+pub(crate) use self::themes::{Flood, Topic};
 
 /// The time within which faults begin.
 const FAULT_TIMES: Range<u64> = 20..330;
 
-/// The time by which all faults have ended, unless a theme needs longer.
+/// The time by which all faults have ended, unless a theme has its own.
 const FAULTS_END: Duration = Duration::from_secs(480);
 
 /// How long devices publish often before and after each beginning and end of a fault.
@@ -129,15 +130,25 @@ pub(crate) enum FaultKind {
     },
     /// The node ends when the fault begins, and starts when the fault ends.
     Restart(Ending),
-    /// The node restarts again and again while it is cut off, and publishes in each run.
-    RestartsInOutage {
+    /// The node restarts again and again, and publishes in each run.
+    Restarts {
         count: u32,
         ending: Ending,
+        is_cut_off: bool,
     },
     Pause,
     Suspend,
     /// A backup is made when the fault begins, and restored when it ends.
-    Restore,
+    Restore {
+        /// Whether the state directory is gone by then. Otherwise the backup replaces its files.
+        is_disk_lost: bool,
+    },
+    /// The node stops when the fault begins, and starts with damaged pages in its database when the fault ends.
+    Damage {
+        pages: u32,
+        /// Whether the damage spares the indexes and the inner pages, and so surely costs rows.
+        hits_only_rows: bool,
+    },
     SlowDisk {
         sync_time: Duration,
     },
@@ -150,6 +161,8 @@ pub(crate) enum FaultKind {
     Flood(Flood),
     /// So much time passes at once, while all machines sleep or are off.
     Rest(Duration),
+    /// So much time passes at once, while the nodes run. It is longer than the default of `--keep`.
+    IdleDays(Duration),
     WrongClock {
         seconds_ahead: i64,
     },
@@ -159,6 +172,21 @@ pub(crate) enum FaultKind {
     SlowReaders(usize),
     /// The owner removes the member, or the hub the leaf.
     Removal,
+    /// The owner makes and revokes so many invitations, each of which changes the room's key.
+    KeyChanges(u32),
+    /// A further reader follows the room for a while, without a cursor.
+    Visit(Start),
+}
+
+/// Where a visitor begins to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// As with a plain `sub`.
+    Now,
+    /// As with `sub --last`.
+    Retained,
+    /// As with `sub --since`.
+    Beginning,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +200,8 @@ impl Plan {
     pub(crate) fn draw(seed: u64, is_about_leaves: bool) -> Self {
         let mut rng = Rng::with_seed(seed).fork();
         let theme = Theme::of(seed);
-        let is_private = rng.u8(..5) > 0 || is_about_leaves || theme == Theme::Expiry;
+        let is_private =
+            rng.u8(..5) > 0 || is_about_leaves || theme == Theme::Expiry || theme.is_about_rules();
         let has_small_histories = rng.u8(..8) == 0;
         let mut plan = Plan {
             seed,
@@ -191,9 +220,13 @@ impl Plan {
             busy_times: Vec::new(),
         };
         // Small rooms are more frequent, since they are quicker and show most faults as well.
-        let count = rng.usize(3..=8).min(rng.usize(3..=8));
+        let mut count = rng.usize(3..=8).min(rng.usize(3..=8));
+        if theme.is_about_rules() {
+            count = (count - 1).div_ceil(2).max(2 + usize::from(is_about_leaves));
+        }
         for index in 0..count {
-            plan.devices.push(plan.draw_device(index, has_small_histories, &mut rng));
+            let role = (is_about_leaves && index == FIRST_LEAF).then_some(Role::Leaf);
+            plan.devices.push(plan.draw_device(index, role, has_small_histories, &mut rng));
         }
         plan.draw_theme(&mut rng);
         if is_about_leaves && seed.is_multiple_of(MANY_RESTARTS_RARITY) {
@@ -213,6 +246,12 @@ impl Plan {
                 plan.busy_times.push(time.saturating_sub(BUSY_BEFORE)..time + BUSY_AFTER);
             }
         }
+        // Idle nodes cost time too, and these scenes wait for no timer of theirs.
+        if theme.is_about_rules() {
+            let busy_ends = plan.busy_times.iter().map(|time| time.end);
+            let arrivals = plan.devices.iter().map(|device| device.joins_at + 2 * BUSY_AFTER);
+            plan.faults_end = busy_ends.chain(arrivals).max().unwrap_or(FAULTS_END);
+        }
         plan
     }
 
@@ -231,14 +270,20 @@ impl Plan {
         (0..self.devices.len()).filter(|other| *other != device).collect()
     }
 
-    fn draw_device(&self, index: usize, has_small_histories: bool, rng: &mut Rng) -> Device {
-        let is_first_leaf = self.is_about_leaves && index == FIRST_LEAF;
-        let role = match rng.u8(..10) {
-            _ if is_first_leaf => Role::Leaf,
+    /// Draws a device. If its role is given, the plan needs it, and it is there from the beginning.
+    fn draw_device(
+        &self,
+        index: usize,
+        given: Option<Role>,
+        has_small_histories: bool,
+        rng: &mut Rng,
+    ) -> Device {
+        let drawn = match rng.u8(..10) {
             0..4 if self.is_private && index >= 2 => Role::Leaf,
             4 if self.is_private && index >= 2 => Role::Ephemeral,
             _ => Role::Member,
         };
+        let role = given.unwrap_or(drawn);
         let storage = match rng.u8(..6) {
             _ if role == Role::Ephemeral => Storage::Memory,
             _ if self.is_private && index == self.hub => Storage::Synced,
@@ -246,7 +291,7 @@ impl Plan {
             2 => Storage::Lazy,
             _ => Storage::Synced,
         };
-        let joins_late = index >= 2 && rng.u8(..4) == 0 && !is_first_leaf;
+        let joins_late = index >= 2 && rng.u8(..4) == 0 && given.is_none();
         Device {
             name: NAMES[index],
             role,
@@ -272,11 +317,11 @@ impl Plan {
             let kind = self.draw_kind(device, rng);
             let longest = [2, 20, 60, 120][rng.usize(..4)];
             let end = match kind {
-                FaultKind::RestartsInOutage { count, .. } => start + count * Duration::from_secs(4),
+                FaultKind::Restarts { count, .. } => start + count * Duration::from_secs(4),
                 _ if last_end > start + Duration::from_secs(3) && rng.bool() => {
                     last_end - Duration::from_secs(3) + time_in(0..6, rng)
                 }
-                FaultKind::Cut { .. } | FaultKind::Restore => start + time_in(5..longest + 30, rng),
+                FaultKind::Cut { .. } | FaultKind::Restore { .. } => start + time_in(5..longest + 30, rng),
                 _ => start + time_in(0..longest, rng),
             };
             if self.add(device, kind, start..end) {
@@ -319,7 +364,7 @@ impl Plan {
     /// Draws one long outage in which a leaf or its hub restarts again and again.
     fn draw_many_restarts(&mut self, rng: &mut Rng) {
         let device = if rng.bool() { FIRST_LEAF } else { self.hub };
-        let kind = FaultKind::RestartsInOutage { count: MANY_RESTARTS, ending: draw_ending(rng) };
+        let kind = FaultKind::Restarts { count: MANY_RESTARTS, ending: draw_ending(rng), is_cut_off: true };
         let start = time_in(FAULT_TIMES.start..60, rng);
         self.add(device, kind, start..start + MANY_RESTARTS * Duration::from_secs(2));
     }
@@ -342,10 +387,10 @@ impl Plan {
             3..8 => FaultKind::Cut { others, is_one_way: rng.u8(..4) == 0 },
             8 => FaultKind::SlowLink { other, bytes_per_second: [8_000, 32_000][rng.usize(..2)] },
             9..18 => FaultKind::Restart(draw_ending(rng)),
-            18 => FaultKind::RestartsInOutage { count: rng.u32(2..7), ending: draw_ending(rng) },
+            18 => FaultKind::Restarts { count: rng.u32(2..7), ending: draw_ending(rng), is_cut_off: true },
             19 => FaultKind::Pause,
             20 | 28 => FaultKind::Suspend,
-            21 => FaultKind::Restore,
+            21 => FaultKind::Restore { is_disk_lost: rng.bool() },
             22 => FaultKind::SlowDisk { sync_time: Duration::from_millis(rng.u64(20..800)) },
             23 => match rng.u8(..3) {
                 0 => FaultKind::HangingDisk,
@@ -370,9 +415,9 @@ impl Plan {
                     && ![OWNER, self.hub].contains(&fault.device)
                     && device.role != Role::Ephemeral
             }
-            FaultKind::Restore => device.role != Role::Ephemeral,
+            FaultKind::Restore { .. } => device.role != Role::Ephemeral,
             // A node does not start with an invitation that has expired.
-            FaultKind::Restart(_) | FaultKind::RestartsInOutage { .. } => {
+            FaultKind::Restart(_) | FaultKind::Restarts { .. } => {
                 device.role != Role::Ephemeral || self.ephemeral_lifetime.is_none()
             }
             _ => true,
@@ -380,7 +425,9 @@ impl Plan {
         let mut earlier = self.faults.iter().filter(|other| other.device == fault.device);
         let has_conflict = earlier.any(|other| {
             let overlaps = other.time.start <= fault.time.end && fault.time.start <= other.time.end;
-            overlaps && fault.kind.excludes(&other.kind)
+            // A backup of a damaged database is incomplete, and says so.
+            let copies_damage = fault.kind.is_restore() && matches!(other.kind, FaultKind::Damage { .. });
+            copies_damage || (overlaps && fault.kind.excludes(&other.kind))
         });
         is_possible
             && !has_conflict
@@ -399,18 +446,22 @@ impl FaultKind {
         matches!(self, FaultKind::WrongClock { seconds_ahead } if *seconds_ahead < 0)
     }
 
+    pub(crate) fn is_restore(&self) -> bool {
+        matches!(self, FaultKind::Restore { .. })
+    }
+
     fn concerns_process(&self) -> bool {
-        use FaultKind::{Pause, Restart, RestartsInOutage, Restore, Suspend};
-        matches!(self, Restart(_) | RestartsInOutage { .. } | Pause | Suspend | Restore)
+        use FaultKind::{Damage, Pause, Restart, Restarts, Restore, Suspend};
+        matches!(self, Restart(_) | Restarts { .. } | Pause | Suspend | Restore { .. } | Damage { .. })
     }
 
     /// Returns whether two faults cannot happen to one device at the same time.
     fn excludes(&self, other: &FaultKind) -> bool {
-        let is_cut = matches!(self, FaultKind::Cut { .. });
-        let needs_disk = |kind: &FaultKind| kind.concerns_disk() || *kind == FaultKind::Restore;
+        let may_overlap = matches!(self, FaultKind::Cut { .. } | FaultKind::Visit(_));
+        let needs_disk = |kind: &FaultKind| kind.concerns_disk() || kind.is_restore();
         (self.concerns_process() && other.concerns_process())
             || (needs_disk(self) && needs_disk(other))
-            || (!is_cut && std::mem::discriminant(self) == std::mem::discriminant(other))
+            || (!may_overlap && std::mem::discriminant(self) == std::mem::discriminant(other))
     }
 }
 

@@ -1,14 +1,10 @@
 //! Everything that has happened in a scenario, for the oracle to judge.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use warren_sim::{Event, MqttMessage};
 
-use crate::plan::{FaultKind, Plan};
+use crate::plan::{Fault, FaultKind, Plan, Start};
 
 pub(crate) struct Record<'a> {
     pub(crate) plan: &'a Plan,
@@ -24,6 +20,8 @@ pub(crate) struct DeviceRecord {
     pub(crate) runs: Vec<Run>,
     /// The times at which it was restored from a backup.
     pub(crate) restores: Vec<Duration>,
+    /// The times at which it started with damaged pages in its database.
+    pub(crate) damages: Vec<Duration>,
     /// The time from the command that removed it to the answer.
     pub(crate) removal: Option<Range<Duration>>,
     /// The messages that it has published. Each text begins with the device's name and the message's index here.
@@ -34,13 +32,24 @@ pub(crate) struct DeviceRecord {
     pub(crate) events: Vec<Event>,
     /// When the node has accepted that reader.
     pub(crate) reading_since: Option<Duration>,
+    /// The visits that its node has accepted, and served to their end.
+    pub(crate) visits: Vec<Visit>,
     /// A time by which its persistent MQTT session had subscribed.
     pub(crate) mqtt_subscribed: Option<Duration>,
     pub(crate) mqtt_messages: Vec<MqttMessage>,
     /// The retained messages that its node has at the end, by their subjects.
     pub(crate) retained: BTreeMap<String, String>,
-    /// The texts in its node's history at the end.
-    pub(crate) history: BTreeSet<String>,
+    /// How often its node's history lists each text at the end.
+    pub(crate) history: BTreeMap<String, usize>,
+}
+
+/// A reader without a cursor, which has followed the room for a while.
+#[derive(Clone)]
+pub(crate) struct Visit {
+    pub(crate) start: Start,
+    /// The time from the node's answer until the reader left.
+    pub(crate) time: Range<Duration>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// One start of a node.
@@ -101,6 +110,10 @@ impl Record<'_> {
         (0..self.devices[author].messages.len()).map(move |number| MessageId { author, number })
     }
 
+    pub(crate) fn all_messages(&self) -> impl Iterator<Item = MessageId> {
+        (0..self.devices.len()).flat_map(|author| self.messages_of(author))
+    }
+
     /// Finds the message that has this text. Nodes also publish messages of their own, which have none.
     pub(crate) fn identify(&self, text: &str) -> Option<MessageId> {
         let mut words = text.split(' ');
@@ -127,6 +140,16 @@ impl Record<'_> {
 
     /// Returns whether two devices were running and linked during a whole time, without any fault of either.
     pub(crate) fn were_undisturbed(&self, devices: [usize; 2], time: Range<Duration>) -> bool {
+        self.were_undisturbed_but(devices, time, |_| false)
+    }
+
+    /// Returns the same as [`Record::were_undisturbed`], but overlooks some kinds of faults.
+    pub(crate) fn were_undisturbed_but(
+        &self,
+        devices: [usize; 2],
+        time: Range<Duration>,
+        is_overlooked: impl Fn(&FaultKind) -> bool,
+    ) -> bool {
         let are_running = devices.iter().all(|device| {
             let mut runs = self.devices[*device].runs.iter();
             runs.any(|run| run.started <= time.start && run.end.is_none_or(|(end, _)| end >= time.end))
@@ -138,11 +161,16 @@ impl Record<'_> {
             .filter(|fault| fault.time.start <= time.end && time.start < fault.time.end);
         are_running
             && !faults.any(|fault| match &fault.kind {
-                FaultKind::Rest(_) => true,
+                kind if is_overlooked(kind) => false,
+                FaultKind::Rest(_) | FaultKind::IdleDays(_) => true,
                 _ if !devices.contains(&fault.device) => false,
                 FaultKind::Cut { others, .. } => devices.iter().any(|device| others.contains(device)),
                 FaultKind::SlowLink { other, .. } => devices.contains(other),
-                FaultKind::Restart(_) | FaultKind::Restore | FaultKind::Removal => false,
+                FaultKind::Flood(flood) => flood.bytes > 0,
+                FaultKind::Restart(_)
+                | FaultKind::Restore { .. }
+                | FaultKind::Removal
+                | FaultKind::Visit(_) => false,
                 _ => true,
             })
     }
@@ -155,7 +183,8 @@ impl Record<'_> {
             fault.device == device
                 && match &fault.kind {
                     FaultKind::Cut { others, .. } => others.len() + 1 == self.devices.len(),
-                    kind => matches!(kind, FaultKind::RestartsInOutage { .. } | FaultKind::Suspend),
+                    FaultKind::Restarts { is_cut_off, .. } => *is_cut_off,
+                    kind => *kind == FaultKind::Suspend,
                 }
         });
         let absences: Vec<_> = downtimes.chain(isolations.map(|fault| fault.time.clone())).collect();
@@ -174,21 +203,29 @@ impl Record<'_> {
         message.outcome == Outcome::Accepted || (message.outcome == Outcome::Unstored && is_in_memory)
     }
 
-    /// Returns the age of a message at some time, including the times in which all machines have rested.
-    pub(crate) fn age(&self, id: MessageId, time: Duration) -> Duration {
-        let published = self.message(id).time;
-        let mut age = time.saturating_sub(published);
-        for fault in self.plan.faults.iter().filter(|fault| (published..=time).contains(&fault.time.start)) {
-            if let FaultKind::Rest(rest) = fault.kind {
-                age += rest;
+    /// Returns how long a time has lasted by a correct wall clock, including the rests and the idle days.
+    pub(crate) fn true_length(&self, time: Range<Duration>) -> Duration {
+        let mut length = time.end.saturating_sub(time.start);
+        for fault in
+            self.plan.faults.iter().filter(|fault| (time.start..=time.end).contains(&fault.time.start))
+        {
+            if let FaultKind::Rest(skipped) | FaultKind::IdleDays(skipped) = fault.kind {
+                length += skipped;
             }
         }
-        age
+        length
+    }
+
+    /// Returns the first time from `start` on at which days of running time have passed.
+    pub(crate) fn next_idle_days(&self, start: Duration) -> Option<Duration> {
+        let is_meant =
+            |fault: &&Fault| matches!(fault.kind, FaultKind::IdleDays(_)) && fault.time.start >= start;
+        self.plan.faults.iter().find(is_meant).map(|fault| fault.time.start)
     }
 
     /// Returns whether a device's history has a message at the end.
     pub(crate) fn is_in_history(&self, device: usize, id: MessageId) -> bool {
-        self.devices[device].history.contains(&format!("{} {}", self.name(id.author), id.number))
+        self.devices[device].history.contains_key(&format!("{} {}", self.name(id.author), id.number))
     }
 
     /// Returns whether a device has had a fault of some kind at any time.

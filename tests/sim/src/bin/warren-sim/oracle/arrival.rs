@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{FETCH_TIME, Oracle, Promise, Verdict};
 use crate::{
-    plan::Storage,
+    plan::{OWNER, Role, Storage},
     record::{MessageId, Outcome, RunEnd},
 };
 
@@ -12,27 +12,24 @@ use crate::{
 const SEARCH_STEP: Duration = Duration::from_secs(5);
 
 impl Oracle<'_> {
-    /// Checks that a device has got each accepted message. A gap alone is no excuse.
+    pub(super) fn check_arrival(&self, reader: usize) -> Verdict {
+        self.forbid(Promise::Arrives, reader, "never gets", &self.lost_messages(reader))
+    }
+
+    /// Lists the accepted messages that a device has not got. A gap alone is no excuse.
     ///
     /// A reader gets a message after its gap only if it asks for late messages. Otherwise its node has to get the message.
-    pub(super) fn check_arrival(&self, reader: usize) -> Verdict {
-        let record = self.record;
-        if !self.is_in_room(reader) {
-            return Ok(());
-        }
-        for author in (0..record.devices.len()).filter(|author| self.is_in_room(*author)) {
-            let mut lost: Vec<_> = record.messages_of(author).collect();
-            lost.retain(|id| {
-                self.is_meant_for(*id, reader)
-                    && self.is_owed(*id, reader)
-                    && !self.has_arrived(*id, reader)
-                    && !self.may_be_lost(*id, reader)
-            });
-            if let Some(first) = lost.first() {
-                return self.fail(Promise::Arrives, record.message(*first).time, reader, "never gets", &lost);
-            }
-        }
-        Ok(())
+    pub(super) fn lost_messages(&self, reader: usize) -> Vec<MessageId> {
+        let mut lost: Vec<_> = self.record.all_messages().collect();
+        lost.retain(|id| {
+            self.is_in_room(reader)
+                && self.is_in_room(id.author)
+                && self.is_meant_for(*id, reader)
+                && !self.has_arrived(*id, reader)
+                && self.is_owed(*id, reader)
+                && !self.may_be_lost(*id, reader)
+        });
+        lost
     }
 
     /// Checks that no refused message has reached a device in any way.
@@ -40,7 +37,7 @@ impl Oracle<'_> {
         let record = self.record;
         let device = &record.devices[reader];
         let payloads = device.mqtt_messages.iter().map(|message| &message.payload);
-        let texts = payloads.chain(device.retained.values()).chain(&device.history);
+        let texts = payloads.chain(device.retained.values()).chain(device.history.keys());
         let others = texts.filter_map(|text| record.identify(text));
         let mut all = self.receipts[reader].keys().copied().chain(others);
         match all.find(|id| record.message(*id).outcome == Outcome::Refused) {
@@ -79,15 +76,21 @@ impl Oracle<'_> {
         let record = self.record;
         let is_at_node = self.receipts[reader].contains_key(&id) || record.is_in_history(reader, id);
         // A reader that stalls or is away for longer than its own node's `--keep` gets a gap.
-        let needs_reader = record.plan.devices[reader].reads_late && record.end < self.expiry(reader, id);
+        // So does one whose node loses the message before it is read.
+        let needs_reader = record.plan.devices[reader].reads_late
+            && record.end < self.expiry(reader, id)
+            && !self.has_lost_stored(reader, record.message(id).time);
         self.delivery(reader, id).is_some() || (is_at_node && !needs_reader && !self.is_leaf(reader))
     }
 
     /// Returns whether one of the exceptions applies. `check_losses` demands a gap for each of them.
     fn may_be_lost(&self, id: MessageId, reader: usize) -> bool {
         let record = self.record;
-        if record.plan.devices[reader].has_small_history()
-            || self.has_evicted(reader, record.message(id).time)
+        let plan = &record.plan.devices[reader];
+        // A leaf has no member from which it could fetch a message again.
+        let is_eviction_final = plan.has_small_disk || self.is_leaf(reader);
+        if plan.has_small_history()
+            || (is_eviction_final && self.has_evicted(reader, record.message(id).time))
         {
             return true;
         }
@@ -117,21 +120,25 @@ impl Oracle<'_> {
         has_forgotten
             || is_late
             || self.was_restored(leaf, published)
-            || self.was_restored(hub, published)
-            || self.has_evicted(hub, published)
+            || self.has_lost_stored(hub, published)
+            || self.has_expired_behind_hub(id)
     }
 
-    /// Returns whether a message has reached another member than the reader, and is then older than its publisher keeps.
+    /// Returns whether age may delete a message that a reader lacks. Another member has to have it, and either the
+    /// user has set its publisher's `--keep`, or the reader is no permanent member.
     fn may_age_out(&self, id: MessageId, reader: usize) -> bool {
+        let record = self.record;
+        let publisher = self.publisher(id);
+        let expiry = self.expiry(publisher, id);
         let mut others = self.other_members(reader);
         let is_delivered =
             others.any(|member| member != id.author && self.receipts[member].contains_key(&id));
-        let publisher = if self.is_leaf(id.author) { self.record.plan.hub } else { id.author };
-        is_delivered && self.expiry(publisher, id) <= self.record.end
-    }
-
-    fn other_members(&self, device: usize) -> impl Iterator<Item = usize> {
-        self.record.plan.all_but(device).into_iter().filter(|other| !self.is_leaf(*other))
+        let is_permanent = record.plan.is_private
+            && record.plan.devices[reader].role == Role::Member
+            && [OWNER, publisher].iter().all(|member| self.was_listed(reader, *member, expiry));
+        is_delivered
+            && expiry <= record.end
+            && (record.plan.devices[publisher].keep.is_some() || !is_permanent)
     }
 
     /// Returns whether a reader's node had time to fetch a message from a member that had to hold it.

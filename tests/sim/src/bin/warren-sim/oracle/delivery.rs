@@ -1,13 +1,10 @@
 //! Each message arrives once and in order, or a gap reports it, and no gap is needless.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use warren_sim::Event;
 
-use super::{FETCH_TIME, Oracle, Promise, Verdict};
+use super::{Delivery, FETCH_TIME, Oracle, Promise, Verdict, identified};
 use crate::{
     plan::{FaultKind, Role, Storage},
     record::{MessageId, Outcome, RunEnd},
@@ -35,27 +32,47 @@ impl Source<'_> {
 }
 
 impl<'a> Oracle<'a> {
-    pub(super) fn check_once(&self, reader: usize) -> Verdict {
-        let mut seen = BTreeSet::new();
-        for delivery in &self.deliveries[reader] {
-            let id = delivery.id;
-            // A node sends a retained message again if an older one has beaten it, and a hub after a leaf's restart.
-            if !seen.insert(id)
-                && !self.record.message(id).is_retained
-                && !self.may_come_again(id.author, reader)
-            {
-                return self.fail(Promise::Once, delivery.event.time, reader, "gets a second time", &[id]);
+    /// Checks that no reader of a device gets a message twice, and that its history lists none twice.
+    ///
+    /// A repeat under the same ID at a restored node is left to `check_once`, since no identity has changed.
+    pub(super) fn check_repeats(&self, reader: usize, promise: Promise) -> Verdict {
+        let record = self.record;
+        let device = &record.devices[reader];
+        for (first, again) in self.repeats(reader) {
+            if first.event["messageId"] != again.event["messageId"] {
+                return self.fail(
+                    promise,
+                    again.event.time,
+                    reader,
+                    "gets again under a new ID",
+                    &[again.id],
+                );
+            }
+            if !self.was_restored(reader, first.event.time) {
+                return self.fail(promise, again.event.time, reader, "gets a second time", &[again.id]);
             }
         }
-        Ok(())
+        let repeated = device.history.iter().filter(|(_, count)| **count > 1);
+        let mut repeated: Vec<_> = repeated.filter_map(|(text, _)| record.identify(text)).collect();
+        repeated.retain(|id| !record.message(*id).is_retained);
+        self.forbid(promise, reader, "lists twice in its history", &repeated)
+    }
+
+    pub(super) fn check_once(&self, reader: usize) -> Verdict {
+        match self.repeats(reader).first() {
+            Some((_, again)) => {
+                self.fail(Promise::Once, again.event.time, reader, "gets a second time", &[again.id])
+            }
+            None => Ok(()),
+        }
     }
 
     pub(super) fn check_order(&self, reader: usize) -> Verdict {
         let mut latest = BTreeMap::new();
         for delivery in &self.deliveries[reader] {
             let id = delivery.id;
-            let is_exempt = self.record.message(id).is_retained || self.may_come_again(id.author, reader);
-            if is_exempt || delivery.event.flag("unordered") {
+            let is_repeat = self.delivery(reader, id).is_some_and(|first| first.event != delivery.event);
+            if is_repeat || self.record.message(id).is_retained || delivery.event.flag("unordered") {
                 continue;
             }
             // An ephemeral member is a new author at each start, also for a leaf.
@@ -121,13 +138,26 @@ impl<'a> Oracle<'a> {
         Ok(())
     }
 
-    /// Returns whether a reader may get an author's messages twice, because one end of a leaf's link was restored.
-    pub(super) fn may_come_again(&self, author: usize, reader: usize) -> bool {
+    /// Lists each repeated delivery to one of a device's readers, after the first delivery of that message.
+    ///
+    /// Retained messages are exempt. A node sends one again if an older one has beaten it, and a hub after a leaf's restart.
+    fn repeats(&self, reader: usize) -> Vec<(Delivery<'a>, Delivery<'a>)> {
         let record = self.record;
-        let is_restored = |device: usize| !record.devices[device].restores.is_empty();
-        let leaves = [author, reader].into_iter().filter(|device| self.is_leaf(*device));
-        let has_leaf = leaves.clone().next().is_some();
-        has_leaf && leaves.chain([record.plan.hub]).any(is_restored)
+        let device = &record.devices[reader];
+        let outputs = device.runs.iter().map(|run| &run.output);
+        let visits = device.visits.iter().map(|visit| &visit.events);
+        let mut repeats = Vec::new();
+        for events in [&device.events].into_iter().chain(outputs).chain(visits) {
+            let mut firsts = BTreeMap::new();
+            for delivery in identified(record, events) {
+                if let Some(&first) = firsts.get(&delivery.id) {
+                    repeats.push((first, delivery));
+                } else if !record.message(delivery.id).is_retained {
+                    firsts.insert(delivery.id, delivery);
+                }
+            }
+        }
+        repeats
     }
 
     /// Checks that gaps count no more messages than are missing, and that one of unknown size has a cause.
@@ -138,10 +168,7 @@ impl<'a> Oracle<'a> {
             source.messages.iter().filter(may_exist).filter(|id| !self.has_in_order(reader, **id)).count();
         // A broker publishes messages of its own, and a node may repeat its retained messages.
         let has_others = record.plan.devices[source.publisher].is_broker
-            || source
-                .messages
-                .iter()
-                .any(|id| record.message(*id).is_retained || self.may_come_again(id.author, reader));
+            || source.messages.iter().any(|id| record.message(*id).is_retained);
         if source.reported_count() > missing && !has_others {
             let text = format!(
                 "lacks {missing} messages of {}, but has gaps for {}",
@@ -187,6 +214,7 @@ impl<'a> Oracle<'a> {
             && self.is_in_room(id.author)
             && !self.is_leaf(id.author)
             && !record.plan.devices[reader].has_small_history()
+            && record.next_idle_days(message.time).is_none_or(|days| gap_time < days)
             && gap_time < record.first_contact(id.author, message.time) + GAP_WAIT
     }
 
@@ -216,12 +244,11 @@ impl<'a> Oracle<'a> {
     fn sources(&self, reader: usize) -> Vec<Source<'a>> {
         let record = self.record;
         let mut sources: BTreeMap<&str, Source<'_>> = BTreeMap::new();
-        for id in (0..record.devices.len()).flat_map(|author| record.messages_of(author)) {
+        for id in record.all_messages() {
             if let Some(peer) = self.publishing_peer(id, reader)
                 && self.is_meant_for(id, reader)
             {
-                let publisher = if self.is_leaf(id.author) { record.plan.hub } else { id.author };
-                let source = Source { publisher, messages: Vec::new(), gaps: Vec::new() };
+                let source = Source { publisher: self.publisher(id), messages: Vec::new(), gaps: Vec::new() };
                 sources.entry(peer).or_insert(source).messages.push(id);
             }
         }
@@ -289,14 +316,17 @@ impl<'a> Oracle<'a> {
         let is_unsynced = record.plan.devices[author].storage != Storage::Synced;
         let has_crashed = ends.clone().any(|(_, end)| end != RunEnd::Stopped || self.is_leaf(author));
         let has_bad_disk = record.has_had(author, FaultKind::concerns_disk) && ends.count() > 0;
-        (is_unsynced && has_crashed) || has_bad_disk || !device.restores.is_empty()
+        (is_unsynced && has_crashed)
+            || has_bad_disk
+            || !device.restores.is_empty()
+            || !device.damages.is_empty()
     }
 
     fn has_small_history(&self) -> bool {
         self.record.plan.devices.iter().any(|device| device.has_small_history())
     }
 
-    fn has_in_order(&self, reader: usize, id: MessageId) -> bool {
+    pub(super) fn has_in_order(&self, reader: usize, id: MessageId) -> bool {
         self.delivery(reader, id).is_some_and(|delivery| !delivery.event.flag("unordered"))
     }
 }

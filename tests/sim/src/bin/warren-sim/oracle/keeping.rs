@@ -28,15 +28,27 @@ impl Oracle<'_> {
             }
             (_, end) => end.is_none() && (message.is_retained || !plan.has_small_history()),
         };
-        let has_lost = |device| {
-            self.was_restored(device, message.time)
-                || (!message.is_retained && self.has_evicted(device, message.time))
-        };
-        is_stored && !has_lost(id.author) && !(self.is_leaf(id.author) && has_lost(record.plan.hub))
+        is_stored
+            && !self.was_restored(id.author, message.time)
+            && !(self.is_leaf(id.author) && self.has_expired_behind_hub(id))
+            && [id.author, self.publisher(id)]
+                .iter()
+                .all(|device| !self.may_have_lost(*device, id, message.time))
     }
 
     /// Returns whether a member that has received a message at `received` has to have it at `time`.
     pub(super) fn has_to_hold(
+        &self,
+        holder: usize,
+        id: MessageId,
+        received: Duration,
+        time: Duration,
+    ) -> bool {
+        self.has_stored(holder, id, received, time) && !self.may_have_lost(holder, id, received)
+    }
+
+    /// Returns the same as [`Oracle::has_to_hold`], but as if no disk were damaged or too small.
+    pub(super) fn has_stored(
         &self,
         holder: usize,
         id: MessageId,
@@ -53,18 +65,27 @@ impl Oracle<'_> {
             Some((_, RunEnd::Stopped)) => is_disk_sound,
             Some((end, _)) => is_disk_sound && plan.storage == Storage::Synced && received + SYNC_TIME < end,
         };
-        let may_drop = self.has_evicted(holder, received) || self.expiry(holder, id) <= time;
-        is_stored && !self.was_restored(holder, received) && (record.message(id).is_retained || !may_drop)
+        let is_young = record.message(id).is_retained || time < self.expiry(holder, id);
+        is_stored && is_young && !self.was_restored(holder, received)
     }
 
     /// Returns the time from which a device may delete a message for its age. Only running time counts towards that.
     pub(super) fn expiry(&self, device: usize, id: MessageId) -> Duration {
-        self.record.message(id).time + self.keep(device)
+        let published = self.record.message(id).time;
+        let expiry = published + self.keep(device);
+        self.record.next_idle_days(published).map_or(expiry, |days| days.min(expiry))
     }
 
     /// Returns whether a message is older than a device's `--keep` at some time, by a correct wall clock.
     pub(super) fn is_old(&self, device: usize, id: MessageId, time: Duration) -> bool {
-        self.record.age(id, time) >= self.keep(device)
+        self.record.true_length(self.record.message(id).time..time) >= self.keep(device)
+    }
+
+    /// Returns whether a restored hub may be unable to get a message again, since it has expired at its author.
+    pub(super) fn has_expired_behind_hub(&self, id: MessageId) -> bool {
+        let record = self.record;
+        self.was_restored(record.plan.hub, record.message(id).time)
+            && self.expiry(id.author, id) <= record.end
     }
 
     pub(super) fn was_restored(&self, device: usize, since: Duration) -> bool {
@@ -75,6 +96,27 @@ impl Oracle<'_> {
     pub(super) fn has_evicted(&self, device: usize, since: Duration) -> bool {
         let mut runs = self.record.devices[device].runs.iter();
         runs.any(|run| run.has_reported_eviction && run.end.is_none_or(|(end, _)| end >= since))
+    }
+
+    /// Returns whether a device's disk has lost messages since some time, because it was damaged or full.
+    pub(super) fn has_lost_stored(&self, device: usize, since: Duration) -> bool {
+        self.was_damaged(device, since) || self.has_evicted(device, since)
+    }
+
+    /// Returns whether a device has a `--keep-disk` or `--keep-bytes` that its scenario can exceed.
+    pub(super) fn has_small_bound(&self, device: usize) -> bool {
+        let plan = &self.record.plan.devices[device];
+        plan.has_small_history() || plan.has_small_disk
+    }
+
+    /// Returns whether such a loss can have hit a message. A full disk drops no retained messages.
+    fn may_have_lost(&self, device: usize, id: MessageId, since: Duration) -> bool {
+        self.was_damaged(device, since)
+            || (!self.record.message(id).is_retained && self.has_evicted(device, since))
+    }
+
+    fn was_damaged(&self, device: usize, since: Duration) -> bool {
+        self.record.devices[device].damages.iter().any(|time| *time >= since)
     }
 
     fn keep(&self, device: usize) -> Duration {

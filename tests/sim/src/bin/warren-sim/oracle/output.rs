@@ -1,38 +1,28 @@
 //! The events on a node's standard output, whose reader has no cursor.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::{Oracle, Promise, Verdict};
+use super::{Delivery, Oracle, Promise, Verdict, identified};
 
 impl Oracle<'_> {
-    /// Checks that each run shows a message at most once, and the live messages of an author's run in order.
-    pub(super) fn check_output(&self, reader: usize) -> Verdict {
+    /// Checks that each run of a member shows the live messages of an author's run in order.
+    pub(super) fn check_output_order(&self, reader: usize) -> Verdict {
         let record = self.record;
+        if self.is_leaf(reader) {
+            return Ok(());
+        }
         for run in &record.devices[reader].runs {
-            let mut seen = BTreeSet::new();
             let mut latest = BTreeMap::new();
-            for event in &run.output {
-                let Some(id) = record.identify(event.text("text")) else { continue };
+            for Delivery { id, event } in identified(record, &run.output) {
                 let message = record.message(id);
-                if message.is_retained || self.may_come_again(id.author, reader) {
+                if message.is_retained || event.flag("history") {
                     continue;
                 }
-                if !seen.insert(id) {
-                    return self.fail(Promise::Once, event.time, reader, "prints a second time", &[id]);
+                let latest = latest.entry((id.author, message.run)).or_insert(id);
+                if id < *latest {
+                    return self.fail(Promise::InOrder, event.time, reader, "prints as live", &[*latest, id]);
                 }
-                if !event.flag("history") && !self.is_leaf(reader) {
-                    let latest = latest.entry((id.author, message.run)).or_insert(id);
-                    if id < *latest {
-                        return self.fail(
-                            Promise::InOrder,
-                            event.time,
-                            reader,
-                            "prints as live",
-                            &[*latest, id],
-                        );
-                    }
-                    *latest = id;
-                }
+                *latest = id;
             }
         }
         Ok(())

@@ -42,6 +42,21 @@ impl Oracle<'_> {
         Ok(())
     }
 
+    /// Finds a message that has passed between a reader and a removed device, and returns when it has arrived.
+    ///
+    /// A restored node learns of the removal from the removed leaf itself, or from a member.
+    pub(super) fn message_past_removal(&self, reader: usize) -> Option<(MessageId, Duration)> {
+        let record = self.record;
+        let mut foreign = self.receipts[reader].iter().filter(|(id, _)| id.author != reader);
+        let found = foreign.find(|&(&id, _)| {
+            let published = record.message(id).time;
+            let mut leaves = [id.author, reader].into_iter().filter(|device| self.is_leaf(*device));
+            leaves.any(|leaf| self.knows_of_removal(leaf, leaf, published))
+                || self.knew_of_removal(id, reader)
+        });
+        found.map(|(id, time)| (*id, *time))
+    }
+
     /// Returns whether a reader's invitation had expired before a message was published, by the clocks of all members.
     fn has_expired_for(&self, id: MessageId, reader: usize, received: Duration) -> bool {
         let record = self.record;
@@ -60,26 +75,48 @@ impl Oracle<'_> {
             && !has_slow_member
     }
 
+    /// Returns whether a device has heard of a removal when it happened, and still has to know of it at some time.
+    fn knows_of_removal(&self, device: usize, removed: usize, time: Duration) -> bool {
+        let record = self.record;
+        let Some(removal) = &record.devices[removed].removal else { return false };
+        let remover = self.remover(removed);
+        if time <= removal.end || self.was_restored(device, removal.start) {
+            return false;
+        }
+        let notice = removal.start.saturating_sub(CONNECT_TIME)..removal.end + NOTICE_TIME;
+        device == remover
+            || (time >= notice.end
+                && record.plan.devices[device].role != Role::Ephemeral
+                && !record.has_had(device, FaultKind::concerns_disk)
+                && record.were_undisturbed([device, remover], notice))
+    }
+
+    fn remover(&self, removed: usize) -> usize {
+        if self.is_leaf(removed) { self.record.plan.hub } else { OWNER }
+    }
+
     /// Returns whether the node that has passed a message into the room, or down to a leaf, had to know of a removal.
     fn knew_of_removal(&self, id: MessageId, removed: usize) -> bool {
         let record = self.record;
         let Some(removal) = &record.devices[removed].removal else { return false };
         let message = record.message(id);
-        let remover = if self.is_leaf(removed) { record.plan.hub } else { OWNER };
-        let sender = if self.is_leaf(id.author) { record.plan.hub } else { id.author };
-        // A backup from before the removal does not know of it.
-        let is_forgotten = [remover, sender]
-            .iter()
-            .any(|device| record.devices[*device].restores.iter().any(|restored| *restored > removal.start));
-        if message.time <= removal.end || is_forgotten {
-            return false;
-        }
-        if sender == remover || self.is_leaf(removed) {
+        let sender = if self.is_leaf(removed) { record.plan.hub } else { self.publisher(id) };
+        if self.knows_of_removal(sender, removed, message.time) {
             return true;
         }
+        if message.time <= removal.end || self.is_leaf(removed) {
+            return false;
+        }
+        let lately = message.time.saturating_sub(CONNECT_TIME)..message.time;
+        if self.was_restored(OWNER, removal.start) || self.was_restored(sender, removal.start) {
+            return self.other_members(sender).any(|witness| {
+                self.is_in_room(witness)
+                    && self.knows_of_removal(witness, removed, lately.start)
+                    && record.were_undisturbed([sender, witness], lately.clone())
+            });
+        }
         let pair = [sender, OWNER];
-        let was_notified = message.time >= removal.end + NOTICE_TIME
-            && record.were_undisturbed(pair, message.time.saturating_sub(CONNECT_TIME)..message.time);
+        let was_notified = message.time >= removal.end + NOTICE_TIME && record.were_undisturbed(pair, lately);
         let started = record.devices[id.author].runs[message.run].started;
         let has_asked_at_start = sender == id.author
             && started > removal.end

@@ -21,7 +21,7 @@ const LONG_REST: Duration = Duration::from_secs(4 * DAY as u64);
 /// The lifetimes of an ephemeral invitation that expires, in seconds.
 const SHORT_LIFETIMES: Range<u64> = 60..200;
 
-/// The limit that a plan is about. Each plan has the usual faults, too.
+/// The limit or the rule that a plan is about. Each plan has the usual faults, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Theme {
     Usual,
@@ -37,14 +37,64 @@ pub(super) enum Theme {
     SmallMemory,
     /// The ephemeral invitation expires while the owner is away.
     Expiry,
+    /// Days of running time pass during an outage, in which two members still reach each other.
+    SiteOutage,
+    /// A backup is older than readings, settings and a removal.
+    OldBackup,
+    /// Damaged pages or a briefly full disk cost a member stored messages.
+    Damage,
+    /// Nodes pause around a boot with a wrong clock, and around its correction.
+    BootClock,
+    /// Messages reach a broker after their gap.
+    LateMessages,
+    /// A newcomer joins after many changes of the key, while the owner is off.
+    KeyChanges,
+    /// The hub is restored after many starts of a sender.
+    ManyStarts,
+    /// A newcomer fetches a long past over slow links.
+    LongPast,
 }
+
+/// The themes of one round of seeds.
+pub(super) const THEMES: [Theme; 16] = [
+    Theme::Usual,
+    Theme::LongOutage,
+    Theme::SharedJump,
+    Theme::FullDisk,
+    Theme::Usual,
+    Theme::SmallMemory,
+    Theme::Expiry,
+    Theme::LongRest,
+    Theme::SiteOutage,
+    Theme::OldBackup,
+    Theme::Damage,
+    Theme::BootClock,
+    Theme::LateMessages,
+    Theme::KeyChanges,
+    Theme::ManyStarts,
+    Theme::LongPast,
+];
+
+/// One in so many rounds has the themes that take longest.
+const COSTLY_RARITY: u64 = 3;
 
 impl Theme {
     /// Seeds take turns, so that even a short range has each theme.
     pub(super) fn of(seed: u64) -> Self {
+        let round = seed / THEMES.len() as u64;
+        match THEMES[(seed % THEMES.len() as u64) as usize] {
+            theme if round.is_multiple_of(COSTLY_RARITY) => theme,
+            Theme::KeyChanges => Theme::SiteOutage,
+            Theme::ManyStarts => Theme::OldBackup,
+            Theme::LongPast => Theme::Damage,
+            theme => theme,
+        }
+    }
+
+    /// Returns whether the theme is one of `rules.rs`, which add devices of their own.
+    pub(super) fn is_about_rules(self) -> bool {
         use Theme::{Expiry, FullDisk, LongOutage, LongRest, SharedJump, SmallMemory, Usual};
-        let themes = [Usual, LongOutage, SharedJump, FullDisk, Usual, SmallMemory, Expiry, LongRest];
-        themes[(seed % themes.len() as u64) as usize]
+        !matches!(self, Usual | LongOutage | LongRest | SharedJump | FullDisk | SmallMemory | Expiry)
     }
 }
 
@@ -59,6 +109,14 @@ impl Plan {
             Theme::FullDisk => self.draw_full_disk(rng),
             Theme::SmallMemory => self.draw_small_memory(rng),
             Theme::Expiry => self.draw_expiry(rng),
+            Theme::SiteOutage => self.draw_site_outage(rng),
+            Theme::OldBackup => self.draw_old_backup(rng),
+            Theme::Damage => self.draw_damage(rng),
+            Theme::BootClock => self.draw_boot_clock(rng),
+            Theme::LateMessages => self.draw_late_messages(rng),
+            Theme::KeyChanges => self.draw_key_changes(rng),
+            Theme::ManyStarts => self.draw_many_starts(rng),
+            Theme::LongPast => self.draw_long_past(rng),
         }
     }
 
@@ -135,10 +193,7 @@ impl Plan {
         // The owner and the hub are never ephemeral.
         let device = if rng.bool() { self.hub } else { self.draw_early_device(rng) };
         let device = if self.devices[device].role == Role::Ephemeral { OWNER } else { device };
-        if self.devices[device].storage == Storage::Memory {
-            self.devices[device].storage = Storage::Synced;
-            self.devices[device].reads_anew = false;
-        }
+        self.give_disk(device);
         let start = time_in(FAULT_TIMES, rng);
         let end = start + time_in(40..100, rng);
         let count = if rng.u8(..3) == 0 {
@@ -152,7 +207,7 @@ impl Plan {
             self.add(device, FaultKind::Cut { others: self.all_but(device), is_one_way: false }, start..end);
         }
         let author = if rng.u8(..3) > 0 { device } else { self.draw_early_device(rng) };
-        let flood = Flood { count, bytes: 12_000, is_retained: rng.u8(..4) == 0 };
+        let flood = Flood { count, bytes: 12_000, is_retained: rng.u8(..4) == 0, topic: Topic::Own };
         self.add(author, FaultKind::Flood(flood), start..start + time_in(1..30, rng));
         if rng.u8(..3) == 0 {
             let restart = start + time_in(20..60, rng);
@@ -168,7 +223,7 @@ impl Plan {
         }
         let start = time_in(FAULT_TIMES, rng);
         let end = start + time_in(1..30, rng);
-        let flood = Flood { count: rng.u32(30..50), bytes: 3000, is_retained: true };
+        let flood = Flood { count: rng.u32(30..50), bytes: 3000, ..Flood::VALUES };
         self.add(author, FaultKind::Flood(flood), start..end);
         let restart = end + time_in(0..30, rng);
         let device = if rng.bool() { author } else { self.draw_early_device(rng) };
@@ -204,6 +259,15 @@ impl Plan {
         self.ephemeral_lifetime = Some(expiry);
     }
 
+    /// Gives a device a history on disk, unless it has one.
+    pub(super) fn give_disk(&mut self, device: usize) {
+        let device = &mut self.devices[device];
+        if device.storage == Storage::Memory {
+            device.storage = Storage::Synced;
+            device.reads_anew = false;
+        }
+    }
+
     /// Draws a device that is in the room from the beginning.
     fn draw_early_device(&self, rng: &mut Rng) -> usize {
         let early = (0..self.devices.len()).filter(|index| self.devices[*index].joins_at.is_zero());
@@ -211,15 +275,26 @@ impl Plan {
     }
 }
 
-/// Messages that a device publishes at even intervals. Retained ones have a subject each.
+/// Messages that a device publishes at even intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flood {
     pub(crate) count: u32,
     pub(crate) bytes: usize,
     pub(crate) is_retained: bool,
+    pub(crate) topic: Topic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    /// Each message has a subject of its own, under the name of its author.
+    Own,
+    /// The messages go to one leaf or to all, with this word as the last level of their subject.
+    Leaves(&'static str),
 }
 
 impl Flood {
-    /// A few short messages.
-    const READINGS: Flood = Flood { count: 8, bytes: 0, is_retained: false };
+    pub(crate) const READINGS: Flood = Flood { count: 8, bytes: 0, is_retained: false, topic: Topic::Own };
+    pub(crate) const VALUES: Flood = Flood { is_retained: true, ..Flood::READINGS };
+    pub(crate) const COMMANDS: Flood = Flood { topic: Topic::Leaves("command"), ..Flood::READINGS };
+    pub(crate) const SETTINGS: Flood = Flood { topic: Topic::Leaves("valve"), ..Flood::VALUES };
 }
