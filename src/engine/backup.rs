@@ -12,6 +12,7 @@ pub(crate) mod fuzzing;
 mod locating;
 mod names;
 pub(crate) mod places;
+mod removals;
 mod restoring;
 mod room_names;
 mod stage;
@@ -22,7 +23,7 @@ use std::{io, path::Path};
 pub(crate) use self::{
     contents::Contents,
     locating::{has_state, key_of, state_of_key},
-    names::CONFIGURATION,
+    names::{CONFIGURATION, MQTT_MARK},
     restoring::{Destination, examine, restore},
     taking::{Source, take},
 };

@@ -103,6 +103,30 @@ fn the_configuration_and_the_files_that_it_names_come_back() {
 }
 
 #[test]
+fn a_backup_says_what_it_lacks_when_it_is_made_shown_and_restored() {
+    let dir = Arc::new(Dir::new());
+    let rooms = dir.file("rooms", "den\n", 0o600);
+    stop(Node::at_home(&dir, "ada", &["--remember", "--room-file", &rooms]));
+    let whole = done(&dir, "backup whole");
+    let lacks = whole.lines().find(|line| line.starts_with("lacks")).expect("a line");
+    assert!(lacks.contains("warren.env") && !lacks.contains("--") && !lacks.contains("history"), "{lacks}");
+    fs::remove_file(rooms).expect("removed");
+    let piped = command(&dir, "backup --no-history").output().expect("it runs");
+    dir.file("part", piped.stdout, 0o600);
+    for report in [
+        String::from_utf8_lossy(&piped.stderr).into_owned(),
+        done(&dir, "restore --show part"),
+        done(&dir, "restore --show --json part"),
+        done(&dir, "restore --state-dir new part"),
+    ] {
+        let (_, lacks) = report.split_once("lacks").expect("a list");
+        for what in ["the history", "the file of --room-file", "command line", "warren.env", "UCI"] {
+            assert!(lacks.contains(what), "{what}: {report}");
+        }
+    }
+}
+
+#[test]
 #[ignore = "needs root"]
 fn root_takes_only_the_configuration_that_the_service_can_read() {
     // The directory of the tests may be closed to other users.
@@ -135,10 +159,13 @@ fn tree(dir: &Dir, top: &str) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     all
 }
 
-/// What a restore makes of a backup of `ada`: its files, and the mark of the restore.
+/// What a restore makes of a backup of `ada`: its files, and the marks of the restore.
 fn restored_tree(dir: &Dir) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut all = tree(dir, "ada");
     all.insert("runs".into(), Some(b"warren runs 1\n\0\0\0\0\0".into()));
+    for name in ["removed", "removed.copy"] {
+        all.insert(name.into(), Some(b"warren removed 1\nrestored new\n".into()));
+    }
     all
 }
 

@@ -28,6 +28,7 @@ mod redials;
 mod repairs;
 mod requests;
 mod restarts;
+mod restores;
 mod retained_space;
 mod retained_versions;
 mod room;

@@ -41,9 +41,7 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
     if !options.is_empty() {
         text += &format!("includes  the files of --{options}\n");
     }
-    text += "lacks     ";
-    text += if contents.has_received { "" } else { "received files, " };
-    text += "transfers, typed lines that wait\n";
+    text += &format!("lacks     {}\n", contents.lacks().join(", "));
     text += &format!("secret    the backup {SECRET}\n");
     if !contents.damaged.is_empty() {
         text += &format!("damaged   {}\n", contents.damaged.join(", "));
@@ -93,6 +91,7 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
             "optionFiles",
             contents.option_files.iter().map(|option| Object::new().text("option", option).line()),
         )
+        .array("lacks", contents.lacks().iter().map(|what| Object::new().text("what", what).line()))
         .flag("encrypted", false)
         .maybe("path", dir.map(Path::display).as_ref())
         .array(

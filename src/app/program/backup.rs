@@ -94,6 +94,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     if file.is_none() {
         // Standard output has the backup itself, so there is no summary.
         print_error(&format!("the backup is a secret. It {SECRET}"));
+        print_error(&format!("the backup lacks {}", contents.lacks().join(", ")));
         return Ok(());
     }
     let summary = if args.json { json } else { text };
@@ -135,6 +136,7 @@ fn check_is_meant(kept: &Kept, key: Option<&Path>) -> Result<(), Fault> {
 /// Implements `warren restore`.
 pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
+    logs::set(LogConfig::default());
     let input: File = match file_argument(args.file) {
         Some(path) => File::open(&path).map_err(|e| failure(cannot("read", &path, e)))?,
         None => io::stdin().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into(),

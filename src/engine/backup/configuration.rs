@@ -28,13 +28,13 @@ const SEARCH: u32 = 0o1;
 const SEARCHED_BYTES: u64 = 1 << 20;
 
 /// Opens the files, and returns each with the name of its option. A file that the node does not have is taken from an
-/// earlier restore, since that copy may be the only one. `default_config` counts if the node has recorded no
+/// earlier restore, since that copy may be the only one, and is otherwise `None`. `default_config` counts if the node has recorded no
 /// configuration file, and `files_named_in` parses the text of such a file.
 pub(super) fn open_all(
     kept: &Kept,
     default_config: Option<&Path>,
     files_named_in: fn(&str) -> OptionFiles,
-) -> Result<Vec<(&'static str, File)>> {
+) -> Result<Vec<(&'static str, Option<File>)>> {
     let owned = owned_by_node(kept)?;
     let restored = kept.named(names::CONFIGURATION);
     let recorded = ExternalPaths::read(kept).option_files;
@@ -43,6 +43,8 @@ pub(super) fn open_all(
     named[0] = default_config.map(Path::to_path_buf);
     let mut opened = Vec::new();
     for (index, (option, recorded)) in names::OPTION_FILES.into_iter().zip(recorded).enumerate() {
+        let is_named = recorded.is_some() || (index > 0 && named[index].is_some());
+        let mut found = None;
         let paths = [recorded, named[index].take(), Some(restored.join(option))];
         for path in paths.into_iter().flatten() {
             let failed = |e| cannot("read", &path, e);
@@ -53,8 +55,11 @@ pub(super) fn open_all(
                 file.rewind().map_err(failed)?;
                 named = files_named_in(&text_input::decode(&bytes));
             }
-            opened.push((option, file));
+            found = Some(file);
             break;
+        }
+        if is_named || found.is_some() {
+            opened.push((option, found));
         }
     }
     Ok(opened)

@@ -61,6 +61,8 @@ pub(crate) struct Contents {
     pub(crate) has_received: bool,
     /// The options, such as `config`, whose files the backup includes.
     pub(crate) option_files: Vec<&'static str>,
+    /// The options whose files were missing, blank or unreadable.
+    missing_option_files: Vec<&'static str>,
     /// The [`PERMANENT_FILES`] that the backup includes.
     pub(crate) permanent_files: Vec<&'static str>,
     /// The names of damaged files, including the copies that the node has set aside.
@@ -97,13 +99,8 @@ impl Contents {
                 self.permanent_files.push(file);
             }
         }
-        if Path::new(&text).parent() == Some(&Path::new(names::STATE).join(names::CONFIGURATION))
-            && let Some(option) = names::OPTION_FILES.into_iter().find(|option| *option == name)
-            && !self.option_files.contains(&option)
-            // A blank file of options must not replace the good one of an earlier backup.
-            && !(matches!(option, "config" | "room-file") && text_input::has_no_text(&bytes))
-        {
-            self.option_files.push(option);
+        if Path::new(&text).parent() == Some(&Path::new(names::STATE).join(names::CONFIGURATION)) {
+            self.on_option_file(name, &bytes);
         }
         match path {
             b"state/identity.key" => {
@@ -120,6 +117,32 @@ impl Contents {
             _ if is_received => self.has_received = true,
             _ => self.has_history |= names::belongs_to_history(name),
         }
+    }
+
+    fn on_option_file(&mut self, name: &str, bytes: &[u8]) {
+        let stem = name.strip_suffix(names::MISSING_SUFFIX).unwrap_or(name);
+        let Some(option) = names::OPTION_FILES.into_iter().find(|option| *option == stem) else { return };
+        // A blank file of options must not replace the good one of an earlier backup.
+        let is_blank = matches!(option, "config" | "room-file") && text_input::has_no_text(bytes);
+        let list =
+            if is_blank || stem != name { &mut self.missing_option_files } else { &mut self.option_files };
+        if !list.contains(&option) {
+            list.push(option);
+        }
+    }
+
+    /// Names all that the node may have had, and that a restore does not bring back.
+    pub(crate) fn lacks(&self) -> Vec<String> {
+        let received =
+            if self.has_received { "received files outside the state directory" } else { "received files" };
+        let mut lacks = vec![received.into(), "transfers".into(), "typed lines that wait".into()];
+        if !self.has_history {
+            lacks.push("the history".into());
+        }
+        lacks.extend(self.missing_option_files.iter().map(|option| format!("the file of --{option}")));
+        lacks.push("options from the command line".into());
+        lacks.push("a service's warren.env or UCI settings".into());
+        lacks
     }
 
     /// Records the name of a damaged file.

@@ -23,11 +23,15 @@ pub(crate) const CONFIGURATION: &str = "restored-configuration";
 /// The options that name a file which the node reads. In [`CONFIGURATION`], each file has the name of its option.
 pub(crate) const OPTION_FILES: [&str; 6] =
     ["config", "room-file", "mqtt-users", "mqtt-acl", "mqtt-cert", "mqtt-key"];
+/// The end of the name of an empty file in [`CONFIGURATION`], which stands for an option's file that could not be read.
+pub(super) const MISSING_SUFFIX: &str = ".missing";
 pub(super) const DATABASE: &str = "history.db";
 /// SQLite's write-ahead log for the history's database.
 pub(super) const WAL: &str = "history.db-wal";
 /// The stored sessions of the MQTT server.
 pub(super) const MQTT_JOURNAL: &str = "mqtt-journal";
+/// An empty file that tells the MQTT server at its next start that its sessions come from a backup.
+pub(crate) const MQTT_MARK: &str = "mqtt-sessions.restored";
 
 /// The prefix of the folders into which a restore moves the files that it replaces.
 pub(super) const REPLACED: &str = "before-restore";

@@ -19,7 +19,7 @@ use super::{
     format::Reader,
     names,
     places::{self, ExternalPaths},
-    room_names, shown,
+    removals, room_names, shown,
     stage::Stage,
 };
 use crate::{
@@ -101,7 +101,9 @@ pub(crate) fn restore(
     // The file `runs` records how far the node has numbered its messages. A backup leaves it out, since an
     // old copy would be wrong, so a special version for a restored node is written here.
     state_stage.write(Path::new(names::RUNS), &endings::file_after_restore())?;
+    state_stage.write(Path::new(names::MQTT_MARK), b"")?;
     room_names::prepare(&state_stage, &contents, &destination.dir, destination.public_rooms_in)?;
+    removals::prepare(&state_stage, &destination.dir)?;
     for stage in history_stage.iter().chain([&state_stage]) {
         stage.check(destination.may_replace)?;
         stage.sync()?;

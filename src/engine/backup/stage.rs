@@ -27,10 +27,13 @@ use super::{
     names, shown,
     taking::each_entry,
 };
-use crate::base::{
-    files::{self, archive::open_in, durable, traits::Kind},
-    identity::RESTORE_STAGE,
-    store, text_input,
+use crate::{
+    base::{
+        files::{self, archive::open_in, durable, traits::Kind},
+        identity::RESTORE_STAGE,
+        store, text_input,
+    },
+    engine::removed,
 };
 
 /// Maximum number of entries of one directory that a restore moves, holding their names in memory. A history
@@ -194,7 +197,9 @@ impl Stage {
         let stage = self.path.join(RESTORE_STAGE);
         list(&self.path, &|name, path| {
             let is_restored = path.file_name().is_some_and(|name| store::exists(&stage.join(name)));
-            !names::is_foreign(name) && (is_restored || (self.is_obsolete)(name, path))
+            // This file is replaced in one step, so that a restore that is repeated after an interruption finds it.
+            let stays = name == removed::COPY_FILE && path.is_file();
+            !names::is_foreign(name) && !stays && (is_restored || (self.is_obsolete)(name, path))
         })
     }
 }

@@ -171,9 +171,15 @@ impl BackupJob<'_> {
     fn add_configuration(&mut self) -> Result<()> {
         let folder = join(names::STATE.as_bytes(), names::CONFIGURATION.as_bytes());
         let Source { kept, default_config, files_named_in, .. } = self.source;
-        for (option, mut file) in configuration::open_all(kept, default_config.as_deref(), *files_named_in)? {
+        for (option, file) in configuration::open_all(kept, default_config.as_deref(), *files_named_in)? {
+            let path = join(&folder, option.as_bytes());
+            let Some(mut file) = file else {
+                let mark = [&path[..], names::MISSING_SUFFIX.as_bytes()].concat();
+                self.writer.add(&mark, FileMetadata::default(), 0, &mut io::empty())?;
+                continue;
+            };
             let size = file.metadata().map_err(|e| cannot("read", Path::new(option), e))?.len();
-            self.writer.add(&join(&folder, option.as_bytes()), FileMetadata::default(), size, &mut file)?;
+            self.writer.add(&path, FileMetadata::default(), size, &mut file)?;
         }
         Ok(())
     }

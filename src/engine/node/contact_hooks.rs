@@ -30,6 +30,26 @@ pub(super) trait ContactHooks {
         Timestamp::from_wall(SystemTime::now())
     }
 
+    /// Returns a time that is not before that of any message which this node has accepted.
+    fn latest_time(&self) -> Timestamp {
+        self.time()
+    }
+
+    /// Returns the devices that the rosters of all known rooms list as removed, each with the time of its removal.
+    fn roster_removals(&self) -> Vec<(PeerId, Timestamp)> {
+        Vec::new()
+    }
+
+    /// Returns each joined private room with its listed members, apart from this node.
+    fn listed_members(&self) -> Vec<(Room, Vec<PeerId>)> {
+        Vec::new()
+    }
+
+    /// Whether a member is online in a private room, and no peer within reach knows a later key of that room.
+    fn is_online_with_current_key(&self, _: &Room, _: &PeerId) -> bool {
+        false
+    }
+
     /// Resolves the device that gets a permission, and returns it with the names in rosters on which that
     /// depends. `contact` is the contact whose name looks like `name`.
     fn grantee(

@@ -4,6 +4,7 @@
 //! operate this node. [`Contacts`] combines the stored permissions with those of the configuration, and hands
 //! the result to the subsystems that enforce them.
 
+mod after_restore;
 mod overlap;
 mod shutting_out;
 
@@ -13,6 +14,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
 
 use self::{
+    after_restore::Wait,
     overlap::{is_narrower, overlap},
     shutting_out::ShutOut,
 };
@@ -51,6 +53,7 @@ use crate::{
 pub(super) struct Contacts {
     paired: Paired,
     shut_out: ShutOut,
+    wait: Wait,
     /// The hub of a room that this node, a leaf, is not in at present. Its permissions are suspended.
     absent_hub: Option<PeerId>,
     /// The running time, by which permissions expire.
@@ -98,6 +101,7 @@ impl Contacts {
         Contacts {
             paired: Paired::open(kept, faults),
             shut_out,
+            wait: Wait::default(),
             absent_hub: None,
             steady,
             ntp: Ntp::default(),
@@ -149,7 +153,7 @@ impl Contacts {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.paired.next_timeout()
+        self.paired.next_timeout().into_iter().chain(self.wait.next_review).min()
     }
 
     /// Applies the changes since the last call, and disconnects a removed contact when that is due.
@@ -158,6 +162,7 @@ impl Contacts {
             return;
         }
         self.review_expiries(cx, now);
+        self.poll_restore(cx, now);
         if std::mem::take(&mut self.paired.is_changed) {
             self.apply(cx);
             // A new contact is the last in the list. It sent its addresses before it became a contact.
@@ -175,7 +180,7 @@ impl Contacts {
     pub(super) async fn flush(&mut self) {
         features::run_if(|| features::PAIRING.is_built, self.paired.end(self.steady.at(Instant::now())))
             .await;
-        features::run_if(|| HAS_REMOVAL, self.removed_file().flush()).await;
+        features::run_if(|| HAS_REMOVAL, self.shut_out.flush()).await;
     }
 
     /// Revokes the permissions that have expired.
@@ -317,7 +322,7 @@ impl Contacts {
             file_rules.retain(|rule| rule.from != Grantee::Peer(hub));
         }
         if let Some(tunnels) = cx.tunnels.get_mut() {
-            tunnels.set_suspended(self.absent_hub);
+            tunnels.set_suspended(self.removed().doubted.iter().copied().chain(self.absent_hub).collect());
             tunnels.set_config(&ports, cx.config.source.ipv4_grants.clone(), cx.rooms.members());
             tunnels.set_forwards(&cx.config.forwards);
         }

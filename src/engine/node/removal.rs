@@ -10,6 +10,7 @@ use libp2p::PeerId;
 use super::{
     Node,
     client::{Client, Origin},
+    contact_hooks::ContactHooks,
 };
 use crate::{
     base::{

@@ -72,6 +72,7 @@ impl Node {
         self.connections.take_recovered(now);
         self.with_contacts(Contacts::take_recovered);
         self.with_rooms(|rooms, node| rooms.review_faults(now, node));
+        self.with_contacts(|contacts, cx| contacts.review_restore(cx, now));
         self.with_rooms(|rooms, node| rooms.review_removed(node));
         self.review_old_peers();
         report_memory(now, &self.api.faults);

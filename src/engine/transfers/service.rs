@@ -666,6 +666,9 @@ fn find_permission<'a>(
     size: u64,
     rooms: &Rooms,
 ) -> Option<Permission<'a>> {
+    if rooms.membership().private().removed().doubted.contains(peer) {
+        return None;
+    }
     let mut has_rule_for_peer = false;
     for rule in rules.iter().filter(|rule| rooms.membership().privacy().includes(&rule.from, peer)) {
         if size <= rule.most_bytes {

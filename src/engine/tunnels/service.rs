@@ -65,8 +65,8 @@ pub(crate) struct Tunnels {
     config: TunnelConfig,
     /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
-    /// A peer whose permissions do not apply at present.
-    suspended: Option<PeerId>,
+    /// The peers whose permissions do not apply at present.
+    suspended: FlatSet<PeerId>,
     /// The devices that `warren remove` has shut out. No channel leads to or from them.
     removed: FlatSet<PeerId>,
     /// Whether `config` lets any peer run jobs.
@@ -145,7 +145,7 @@ impl Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
             ipv4_grants: Vec::new(),
-            suspended: None,
+            suspended: FlatSet::default(),
             removed: FlatSet::default(),
             has_exec_grant: false,
             streams: streams.clone(),
@@ -175,9 +175,9 @@ impl Tunnels {
         self.review(rooms);
     }
 
-    /// Suspends all permissions of one peer, or of none, from the next review on.
-    pub(crate) fn set_suspended(&mut self, peer: Option<PeerId>) {
-        self.suspended = peer;
+    /// Suspends all permissions of these peers, and of no others, from the next review on.
+    pub(crate) fn set_suspended(&mut self, peers: FlatSet<PeerId>) {
+        self.suspended = peers;
     }
 
     /// Sets the removed devices. Their tunnels to this node close at the next review.
@@ -440,7 +440,7 @@ impl Tunnels {
     /// Returns everything that a peer may use.
     fn permissions(&self, peer: &PeerId, rooms: &dyn RoomMembers) -> Vec<Permission> {
         let mut permissions = Vec::new();
-        if self.removed.contains(peer) || (features::LEAVES.is_built && self.suspended == Some(*peer)) {
+        if self.removed.contains(peer) || self.suspended.contains(peer) {
             return permissions;
         }
         for (service, _) in self.config.grants.iter().filter(|(_, grantee)| rooms.includes(grantee, peer)) {
@@ -468,7 +468,7 @@ impl Tunnels {
             let mut callers = vec![self.initiator.local];
             callers
                 .extend(self.tunnels.iter().filter(|tunnel| !tunnel.is_initiator).map(|tunnel| tunnel.peer));
-            callers.retain(|peer| self.suspended != Some(*peer) && served.admits(peer, rooms));
+            callers.retain(|peer| !self.suspended.contains(peer) && served.admits(peer, rooms));
             served.calls.set_callers(callers);
         }
     }

@@ -6,18 +6,13 @@
 //!
 //! What the device sends through other nodes comes over their connections. The rooms get the list for that.
 
-use std::{fs, path::Path, time::Instant};
+use std::time::Instant;
 
 use libp2p::{PeerId, StreamProtocol};
 
 use super::{Contacts, Context, combine_permissions};
 use crate::{
-    base::{
-        faults::FaultList,
-        features, logs,
-        model::Timestamp,
-        store::{self, StateFile},
-    },
+    base::{faults::FaultList, features, logs, model::Timestamp, store::StateFile},
     engine::{
         api::HAS_REMOVAL,
         node::old_peers::is_for_connecting,
@@ -28,11 +23,12 @@ use crate::{
     net::protocols::streams::Restriction,
 };
 
-/// The removed devices, and the file that stores them.
+/// The removed devices, and the files that store them.
 #[derive(Default)]
 pub(super) struct ShutOut {
-    list: RemovedDevices,
+    pub(super) list: RemovedDevices,
     file: StateFile,
+    copy: StateFile,
     /// Devices that were let in while they were connected. Gossip begins only with their next connection.
     returned: Vec<PeerId>,
 }
@@ -50,49 +46,37 @@ impl ShutOut {
         if !HAS_REMOVAL {
             return ShutOut::default();
         }
-        let path = kept.map(|kept| kept.named(removed::FILE));
-        let (file, bytes) = StateFile::open(path.as_deref(), removed::FILE_BYTES, faults);
-        let mut shut_out = ShutOut { list: read(&file, bytes), file, returned: Vec::new() };
-        if features::HAS_BACKUPS
-            && let Some(dir) = path.as_deref().and_then(Path::parent)
-        {
-            shut_out.add_replaced(dir);
+        let path = |name| kept.map(|kept| kept.named(name));
+        let (file, bytes) = StateFile::open(path(removed::FILE).as_deref(), removed::FILE_BYTES, faults);
+        let (copy, copy_bytes) =
+            StateFile::open_cache(path(removed::COPY_FILE).as_deref(), removed::FILE_BYTES, faults);
+        let list = read(&file, bytes.as_deref(), copy_bytes.as_deref());
+        let shut_out = ShutOut { list, file, copy, returned: Vec::new() };
+        if bytes != copy_bytes {
+            shut_out.save();
         }
         shut_out
     }
 
-    /// Adds the devices in each file that `warren restore --replace` has moved aside, since the backup may be older
-    /// than their removal. A mark beside such a file keeps it from undoing a later [`Contacts::let_in`].
-    fn add_replaced(&mut self, dir: &Path) {
-        let folders = (1..u32::MAX).map(|number| dir.join(format!("before-restore-{number}")));
-        for folder in folders.take_while(|folder| store::exists(folder)) {
-            let mark = folder.join("removed.merged");
-            if !store::exists(&mark)
-                && let Ok(bytes) = store::read(&folder.join(removed::FILE), removed::FILE_BYTES)
-            {
-                let has_all = self.list.add_all(&RemovedDevices::parse(&bytes).0);
-                self.file.write_now(self.list.text().into_bytes());
-                let is_stored = has_all && self.file.is_on_disk() && !self.file.is_failing();
-                if !is_stored || fs::File::create(&mark).is_err() {
-                    logs::warn!("the removed devices in '{}' could not all be taken over", folder.display());
-                }
-            }
+    pub(super) fn save(&self) {
+        for file in [&self.file, &self.copy] {
+            file.write(self.list.text().into_bytes());
         }
     }
 
-    fn save(&self) {
-        self.file.write(self.list.text().into_bytes());
+    /// Waits until the files are written.
+    pub(super) async fn flush(&self) {
+        self.file.flush().await;
+        self.copy.flush().await;
     }
 }
 
-/// Parses the contents of the file, and marks the file as damaged if they are invalid.
-fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> RemovedDevices {
-    let Some(bytes) = bytes else { return RemovedDevices::default() };
-    let (list, is_damaged) = RemovedDevices::parse(&bytes);
-    if is_damaged {
+/// Parses the contents of the file and its copy, and marks the file as damaged if its own are invalid.
+fn read(file: &StateFile, bytes: Option<&[u8]>, copy: Option<&[u8]>) -> RemovedDevices {
+    if bytes.is_some_and(|bytes| RemovedDevices::parse(bytes).1) {
         file.set_damaged();
     }
-    list
+    RemovedDevices::from_files(bytes, copy)
 }
 
 impl Contacts {
@@ -117,15 +101,16 @@ impl Contacts {
         true
     }
 
-    /// Ends the removal of a device, if it was removed.
+    /// Ends the removal of a device, or a restored node's doubt of it.
     pub(in crate::engine::node) fn let_in(&mut self, peer: PeerId, cx: &mut Context<'_>) {
+        let was_removed = self.removed().has(&peer);
         if !self.shut_out.list.let_in(&peer) {
             return;
         }
         logs::access(format_args!("the device {peer} is let in again"));
         self.shut_out.save();
         self.apply_removed(cx);
-        if features::ROOMS.is_built && cx.connections.table.has(&peer) {
+        if features::ROOMS.is_built && was_removed && cx.connections.table.has(&peer) {
             self.shut_out.returned.push(peer);
         }
     }
@@ -158,9 +143,10 @@ impl Contacts {
     pub(super) fn take_recovered_removals(&mut self, cx: &mut Context<'_>) {
         let ShutOut { list, file, .. } = &mut self.shut_out;
         let Some(bytes) = file.take_recovered() else { return };
-        let since_start = std::mem::replace(list, read(file, bytes));
-        // Each of those removals has failed with the message that it was not stored.
-        let _ = list.add_all(&since_start);
+        let in_force = list.text();
+        let before = std::mem::replace(list, read(file, bytes.as_deref(), Some(in_force.as_bytes())));
+        // A removal that only the copy has, or only the memory, has failed with the message that it was not stored.
+        let _ = list.add_all(&before);
         for peer in list.peers().iter() {
             self.paired.disconnect_soon(*peer, Instant::now());
         }

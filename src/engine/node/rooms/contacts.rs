@@ -28,6 +28,31 @@ impl ContactHooks for RoomServices {
         self.rooms.clocks().time()
     }
 
+    fn latest_time(&self) -> Timestamp {
+        self.rooms.clocks().hybrid().now()
+    }
+
+    fn roster_removals(&self) -> Vec<(PeerId, Timestamp)> {
+        self.rooms.membership().private().roster_removals()
+    }
+
+    fn listed_members(&self) -> Vec<(Room, Vec<PeerId>)> {
+        let membership = self.rooms.membership();
+        let mut rooms = Vec::new();
+        for room in membership.room_names() {
+            if let Some(access) = membership.private().get(room) {
+                let mut members = access.listed();
+                members.retain(|peer| *peer != membership.local());
+                rooms.push((room.clone(), members));
+            }
+        }
+        rooms
+    }
+
+    fn is_online_with_current_key(&self, room: &Room, peer: &PeerId) -> bool {
+        self.rooms.membership().private().is_confirmed(room) && self.rooms.is_online(room, peer) == Some(true)
+    }
+
     fn grantee(
         &mut self,
         name: &PeerName,

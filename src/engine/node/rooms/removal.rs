@@ -8,7 +8,7 @@ use crate::{
     base::{
         faults::{Kind, faults},
         features,
-        model::{PeerName, Role, Room, Timestamp},
+        model::{PeerName, Role, Room},
         store::Written,
     },
     engine::{
@@ -28,11 +28,6 @@ use crate::{
 const NAMED_MEMBERSHIPS: usize = 4;
 
 impl RoomServices {
-    /// Returns a time that is not before that of any message which this node has accepted.
-    pub(crate) fn latest_time(&self) -> Timestamp {
-        self.rooms.clocks().hybrid().now()
-    }
-
     /// Makes the checks that must pass before anything is changed, and returns the leaves among the peers.
     pub(crate) fn check_removal(
         &mut self,

@@ -265,6 +265,18 @@ impl Access {
         self.member_view().and_then(|view| view.roster().entry_of(peer)).is_some_and(|entry| entry.is_removed)
     }
 
+    /// Returns the removed members that have not come back, each with the time of its removal.
+    pub(in crate::engine::rooms::private) fn removals(&self) -> Vec<(PeerId, Timestamp)> {
+        let Some(view) = self.member_view() else { return Vec::new() };
+        let mut removals = Vec::new();
+        for entry in view.roster().members.iter().filter(|entry| entry.is_removed) {
+            if let Some(peer) = entry.peer_id().filter(|peer| !view.newcomers.contains_key(peer)) {
+                removals.push((peer, Timestamp::from_bits(entry.changed_at)));
+            }
+        }
+        removals
+    }
+
     /// Whether a peer is listed, or is a newcomer that the next notice will list.
     pub(crate) fn is_lasting_member(&self, peer: &PeerId) -> bool {
         self.lists(peer)

@@ -32,6 +32,12 @@ impl PrivateRooms {
         self.removed = removed;
     }
 
+    /// Returns the other devices that the rosters list as removed, each with the time of its removal.
+    pub(crate) fn roster_removals(&self) -> Vec<(PeerId, Timestamp)> {
+        let rooms = self.rooms.iter().filter_map(|(_, known)| known.last_access());
+        rooms.flat_map(Access::removals).filter(|(peer, _)| *peer != self.own.peer).collect()
+    }
+
     /// Returns the audience of a room, or `None` if this node cannot tell who the members are.
     pub(crate) fn audience(&self, name: &Room) -> Option<Vec<PeerId>> {
         self.known(name)?.audience()
