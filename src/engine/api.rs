@@ -27,6 +27,7 @@ pub(crate) mod log_page;
 mod mail;
 mod mainline;
 mod outbox;
+mod overtaking;
 mod paging;
 mod pairing;
 mod part;

@@ -15,6 +15,7 @@ mod late_messages;
 mod leaves;
 mod message_expiry;
 mod mqtt_backlog;
+mod mqtt_late;
 mod mqtt_leaves;
 mod mqtt_syncs;
 mod numbered;

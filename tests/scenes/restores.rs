@@ -1,6 +1,7 @@
 //! A restore of a member undoes nothing that the others still know.
 
 mod removals;
+mod retained;
 
 use std::fs;
 

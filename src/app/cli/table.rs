@@ -245,7 +245,7 @@ options! {
     /// PEM file with the key of that certificate
     mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC).needs(features::ROOMS);
 
-    /// give persistent MQTT sessions the messages of a gap if they arrive later, out of order
+    /// give persistent MQTT sessions a late message even after a later one of its author and topic
     mqtt_late: bool = switch().only(Mode::Run).needs(features::MQTT);
 
     /// at a leaf, publish each MQTT topic as NAME/topic, and deliver to/NAME/topic and all/topic as that topic

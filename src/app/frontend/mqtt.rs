@@ -149,8 +149,7 @@ impl MqttServer {
         MqttServer { files, origins, ..self }
     }
 
-    /// Sets whether persistent sessions get messages that arrive late, after the node has reported a gap for
-    /// them.
+    /// Sets whether persistent sessions get a late message even after a later one of its author and topic.
     pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
         MqttServer { wants_late, ..self }
     }

@@ -145,7 +145,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Queues the batch as one [`WholeEnvelope`], for the MQTT server.
-    pub(super) fn push_envelope(&self, position: Option<Step>, queue: &mut Queue) {
+    pub(super) fn push_envelope(&self, position: Option<Step>, overtaken: Vec<usize>, queue: &mut Queue) {
         let batch = self.batch();
         let Some(message) = self.message().cloned() else { return };
         let envelope = WholeEnvelope {
@@ -156,6 +156,7 @@ impl<'a> Delivery<'a> {
             age: self.age,
             is_earlier: batch.is_earlier(),
             is_outdated: self.is_outdated(),
+            overtaken,
         };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }

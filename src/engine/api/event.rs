@@ -122,6 +122,9 @@ pub(crate) struct WholeEnvelope {
     pub(crate) is_earlier: bool,
     /// Whether this is a retained message whose replacement has already been appended to the log.
     pub(crate) is_outdated: bool,
+    /// For a late message, the indices of the payloads on whose subjects the reader may already have got a later one of
+    /// the same author.
+    pub(crate) overtaken: Vec<usize>,
 }
 
 /// Why a member has left.

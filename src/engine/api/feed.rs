@@ -26,6 +26,7 @@ use super::{
     Event,
     delivery::{Delivery, MessageEvent},
     filter::{Coverage, Rejected, SubjectFilter},
+    overtaking::Overtaking,
     queue::Queue,
     start_point::{MessageInfo, StartPoint},
     unpacking::event_of,
@@ -89,6 +90,8 @@ struct Follower {
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
     needs_retained_pass: bool,
+    /// What the MQTT server has got of each author and subject.
+    overtaking: Option<Box<Overtaking>>,
 }
 
 impl Delivery<'_> {
@@ -158,6 +161,7 @@ impl Feed {
             unreported_offsets: 0,
             walk,
             needs_retained_pass: false,
+            overtaking: None,
         });
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
@@ -672,7 +676,7 @@ impl Feed {
         follower.needs_retained_pass |= follower.walk.is_some() && is_data;
         let needs_retained_pass = follower.needs_retained_pass;
         if queue.is_broker() && *is_late && follower.start_point.wants(info) {
-            delivery.push_envelope(None, queue);
+            delivery.push_envelope(None, Vec::new(), queue);
         }
         if self.bookmark.is_none() && offset.is_some() {
             self.leave_out(info.end, delivery.now);
@@ -715,7 +719,8 @@ impl Feed {
         }
         self.enter_run(end.before(batch.messages));
         if queue.is_broker() {
-            delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), queue);
+            let overtaken = self.find_overtaken(delivery, end, is_late);
+            delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), overtaken, queue);
         } else if !self.is_withheld_as_outdated(delivery) {
             self.queue_unread_messages(delivery, &MessageInfo { end, ..info }, is_late, queue);
         }
@@ -777,7 +782,9 @@ impl Feed {
             Some(cursor.step_to(Position { mark: end.mark, ..latest }, is_late))
         };
         if queue.is_broker() {
-            delivery.push_envelope(mark_as_read(&mut self.cursor, end, batch.messages), queue);
+            let is_late = true;
+            let overtaken = self.find_overtaken(delivery, end, is_late);
+            delivery.push_envelope(mark_as_read(&mut self.cursor, end, batch.messages), overtaken, queue);
         } else if !self.is_withheld_as_outdated(delivery) {
             for message in delivery.message_events().iter() {
                 if let Some(step) =
@@ -788,6 +795,19 @@ impl Feed {
             }
         }
         self.cursor.skipped.remove(end, batch.messages);
+    }
+
+    /// Records a batch that ends at `end` for the MQTT server, and returns the indices of its overtaken messages.
+    fn find_overtaken(&mut self, delivery: &Delivery<'_>, end: Position, is_late: bool) -> Vec<usize> {
+        let data = delivery.batch().message.as_ref().and_then(|message| message.content.data());
+        let Some((data, follower)) = data.zip(self.follower.as_mut()) else { return Vec::new() };
+        let overtaking = follower
+            .overtaking
+            .get_or_insert_with(|| Box::new(Overtaking::new(&follower.start_point.cursor)));
+        if overtaking.is_full() {
+            **overtaking = Overtaking::new(&self.cursor);
+        }
+        overtaking.record(data.values().map(|value| value.subject), end, is_late, delivery.may_precede)
     }
 
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must

@@ -59,7 +59,9 @@ class Session:
 
     def attach(self) -> None:
         stream, is_resumed = until(f"{self.reading} connects", self.connect, pause=0.3)
-        expect(is_resumed or not self.reading.is_alive, f"{self.reading} has lost its session")
+        # A restored broker reports a session as new, and keeps its subscriptions and its queue.
+        was_restored = any(run.is_restored for run in self.stage.record.runs[self.machine.name])
+        expect(is_resumed or was_restored or not self.reading.is_alive, f"{self.reading} has lost its session")
         is_new, subscribed = not self.reading.is_alive, threading.Event()
         if is_new:
             self.reading = Reading(self.machine.name, is_mqtt=True, wants_late=self.reading.wants_late)

@@ -507,38 +507,35 @@ impl Broker {
         // have got it before. Such a message is dropped, unless it is retained.
         let is_known_unread = cursor_step.is_some();
         if is_known_unread || data.is_retained {
-            self.distribute_missed(message, *rank, *age);
+            self.distribute_missed(envelope);
         }
     }
 
     /// Gives an earlier message to the persistent sessions that have missed it. If it changes a retained
     /// message, the other subscribers get it too.
-    fn distribute_missed(&mut self, message: &Message, rank: u64, age: Duration) {
+    fn distribute_missed(&mut self, envelope: &WholeEnvelope) {
+        let &WholeEnvelope { ref message, rank, age, ref overtaken, .. } = envelope;
         let changes_retained = self.changes_retained(message, rank);
         self.retain_and_notify_subscribers(message, rank, age);
         // That call leaves out the restored sessions, except after a gap (see `Provenance::Mirrored`).
         let has_reached_all_sessions = changes_retained && self.has_gap;
         if !has_reached_all_sessions {
-            self.distribute_by_provenance(message, rank, Provenance::Missed, age);
+            self.distribute_by_provenance(message, rank, Provenance::Missed, age, overtaken);
         }
     }
 
     /// Handles an envelope that arrives after later ones of its author.
     ///
-    /// MQTT cannot mark a message as out of order, so only persistent sessions get it, and only if
-    /// `is_wanted` (`--mqtt-late`). Retained messages and those of this node's clients are handled in any
-    /// case.
-    pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
-        let message = &envelope.message;
-        let Some(data) = message.content.data() else { return };
-        if message.content.is_chat() {
-            return;
+    /// MQTT cannot mark a message as out of order, so only persistent sessions get it, and only the messages that
+    /// keep the order of their author and topic. With `wants_all` (`--mqtt-late`), they get the others too. Retained
+    /// messages have their own order, and this node's clients' messages are usually in the queues already.
+    pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, wants_all: bool) {
+        let mut envelope = WholeEnvelope { is_earlier: true, ..envelope.clone() };
+        let is_retained = envelope.message.content.data().is_some_and(|data| data.is_retained);
+        if wants_all || is_retained || self.is_of_own_client(&envelope.message) {
+            envelope.overtaken.clear();
         }
-        if is_wanted || data.is_retained || self.is_of_own_client(message) {
-            self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
-        } else {
-            self.losses.add(Loss::Late, message.content.messages() as usize, data.subject.as_str());
-        }
+        self.on_envelope(&envelope);
     }
 
     /// Distributes a message that was published after this node joined the room, and retains it as needed. A
@@ -551,7 +548,7 @@ impl Broker {
         } else {
             let provenance =
                 if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.distribute_by_provenance(message, rank, provenance, age);
+            self.distribute_by_provenance(message, rank, provenance, age, &[]);
         }
     }
 
@@ -654,13 +651,14 @@ impl Broker {
     }
 
     /// Retains the messages of an envelope as needed, and distributes them to the sessions that
-    /// `provenance` selects.
+    /// `provenance` selects. No session gets the messages at the indices `overtaken`.
     fn distribute_by_provenance(
         &mut self,
         envelope: &Message,
         rank: u64,
         provenance: Provenance,
         age: Duration,
+        overtaken: &[usize],
     ) {
         let Some(data) = envelope.content.data() else { return };
         if let Some(author) = envelope.author
@@ -677,6 +675,10 @@ impl Broker {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             };
+            if overtaken.contains(&at) {
+                self.withhold(&message.topic);
+                continue;
+            }
             // The link to the hub drops stale commands, but the leaf cannot tell the age of one that it
             // stored before a restart. `taken_ms` is set if the message has crossed between a hub and a leaf,
             // and `is_downward` is whether it is addressed to leaves.

@@ -39,12 +39,9 @@ const KINDS: &[(&str, &str)] = &[
     ("queue_full", "dropped, because a client is away or too slow, and its queue or the memory is full"),
     ("too_large", "dropped as too large for this node, or for a client's Maximum Packet Size"),
     ("no_body", "dropped, because no member has sent the large payload"),
-    (
-        "gap",
-        "missed, because no history within reach has them; raise --keep or --keep-bytes, or see --mqtt-late",
-    ),
+    ("gap", "missed, because no history within reach has them; raise --keep or --keep-bytes"),
     ("stale", "dropped, because they have QoS 0 and come late from another home"),
-    ("late", "not sent to a client, because they come late; a persistent session gets them with --mqtt-late"),
+    ("late", "not sent to a client, because they come late; a persistent session gets all with --mqtt-late"),
 ];
 
 /// The losses of each kind since the process started, for the metrics. The counters wrap around, which

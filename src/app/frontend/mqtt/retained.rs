@@ -10,7 +10,12 @@ mod shedding;
 use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
 use self::shedding::Shed;
-use super::{Uptime, permissions::Permissions, publication::Publication, subscriptions::Subscription};
+use super::{
+    Uptime,
+    permissions::Permissions,
+    publication::Publication,
+    subscriptions::{RETAIN_AS_PUBLISHED, Subscription},
+};
 use crate::{
     app::frontend::limits,
     base::model::{
@@ -94,13 +99,27 @@ pub(super) enum Version {
 /// at a time, so a client gets all of them at its own pace.
 #[derive(Default)]
 pub(super) struct Replays {
-    /// The subscriptions, each with the [`Retained::serial`] at which it began. Later retained messages reach
-    /// it like any other message.
-    waiting: VecDeque<(Subscription, u64)>,
+    waiting: VecDeque<Replay>,
     /// The entry after which the first subscription continues.
     last_examined: Option<Arc<Publication>>,
     /// The topic whose shed payload the replay is waiting for.
     pub(super) awaited_topic: Option<String>,
+}
+
+/// The retained messages that one subscription has yet to get.
+pub(super) struct Replay {
+    subscription: Subscription,
+    /// The [`Retained::serial`] at which the replay began. Later retained messages arrive like any other message.
+    serial: u64,
+    /// Whether deletions are sent too, since the client may have got the messages that they delete.
+    pub(super) has_deletions: bool,
+}
+
+impl Replay {
+    pub(super) fn new(mut subscription: Subscription, retained: &Retained) -> Self {
+        subscription.options |= RETAIN_AS_PUBLISHED;
+        Replay { subscription, serial: retained.serial, has_deletions: false }
+    }
 }
 
 impl Version {
@@ -361,13 +380,13 @@ impl Replays {
 
     /// Schedules the replay for a subscription. The caller must first [cancel](Self::cancel) any replay for
     /// the same filter.
-    pub(super) fn push(&mut self, subscription: Subscription, retained: &Retained) {
-        self.waiting.push_back((subscription, retained.serial));
+    pub(super) fn push(&mut self, replay: Replay) {
+        self.waiting.push_back(replay);
     }
 
     /// Cancels the replay for a filter whose subscription is removed or replaced.
     pub(super) fn cancel(&mut self, filter: &str) {
-        if let Some(at) = self.waiting.iter().position(|(other, _)| other.filter.as_str() == filter) {
+        if let Some(at) = self.waiting.iter().position(|other| other.subscription.filter.as_str() == filter) {
             self.waiting.remove(at);
             if at == 0 {
                 self.last_examined = None;
@@ -377,7 +396,7 @@ impl Replays {
 
     /// Returns the subscription for which [`Self::next`] has just returned a message.
     pub(super) fn subscription(&self) -> Option<&Subscription> {
-        self.waiting.front().map(|(subscription, _)| subscription)
+        self.waiting.front().map(|replay| &replay.subscription)
     }
 
     /// Returns the next message to send. After `None`, there may still be more in a later turn of the server.
@@ -389,7 +408,7 @@ impl Replays {
         work: &mut usize,
     ) -> Option<Arc<Publication>> {
         for _ in 0..MAX_REPLAY_COMPARISONS {
-            let (subscription, serial) = self.waiting.front()?;
+            let Replay { subscription, serial, has_deletions } = self.waiting.front()?;
             *work += limits::MQTT_ITEM_BYTES;
             let filter = subscription.filter.as_str();
             // Matching topics begin with the text before the first wildcard. The `/` before the wildcard is
@@ -418,8 +437,9 @@ impl Replays {
                 continue;
             };
             let predates_subscription = entry_serial < serial;
-            let has_payload = !message.payload.is_empty() && shed.is_none_or(|shed| !shed.is_gone);
-            if !predates_subscription || !has_payload {
+            let is_sent =
+                (*has_deletions || !message.payload.is_empty()) && shed.is_none_or(|shed| !shed.is_gone);
+            if !predates_subscription || !is_sent {
                 continue;
             }
             if !subscription.matches(&message.topic) || !permissions.may_read(&message.topic) {

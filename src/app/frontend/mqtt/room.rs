@@ -42,7 +42,7 @@ pub(super) struct RoomLink {
     pub(super) events: EventReader,
     /// How far the broker has read the room. With `None`, reading begins at the next message.
     pub(super) cursor: Option<Cursor>,
-    /// `--mqtt-late`: whether persistent sessions get messages that arrive out of order.
+    /// `--mqtt-late`: whether persistent sessions get a late message even after a later one of its author and topic.
     pub(super) wants_late: bool,
     /// Whether the cursor has moved since the latest commit of the journal.
     pub(super) has_cursor_advanced: bool,
@@ -54,6 +54,9 @@ pub(super) struct RoomLink {
     resend_recovered_at: Uptime,
     /// Keeps the broker's copy of the retained messages in step with the room.
     mirror: Mirror,
+    /// Whether the node has reported the loss of its own last messages, and the broker has yet to act on that. The node
+    /// does so once it has fetched what the members have, so its old retained messages no longer overrule theirs.
+    has_lost_past: bool,
     /// Fetches the retained payloads that the broker has freed to save memory.
     restorer: Restorer,
     /// Reads log pages for sessions. It is a separate client, so that its requests do not wait behind an
@@ -93,6 +96,7 @@ impl RoomLink {
         let client = RoomClient::new(node, room);
         RoomLink {
             mirror,
+            has_lost_past: false,
             restorer,
             page_client,
             page_request: None,
@@ -176,9 +180,12 @@ impl RoomLink {
                 self.advance(envelope.position.as_ref(), broker);
             }
             Event::At(gap, position) => {
-                if let Event::Gap { count, .. } = **gap {
+                if let Event::Gap { count, peer, is_of_leaf, .. } = **gap {
                     // If the number of missing messages is unknown, `count` is 0.
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own_room.as_str());
+                    // A leaf also reports the losses of its hub under its own peer ID.
+                    let is_own = peer.is_some() && peer == broker.local_peer && !is_of_leaf;
+                    self.has_lost_past |= is_own && count == 0 && broker.leaf.is_none();
                     self.mirror.is_stale = true;
                     broker.has_gap = true;
                 }
@@ -223,6 +230,9 @@ impl RoomLink {
             } else if self.phase == Phase::LoadRetained && self.mirror.is_loaded() {
                 self.on_open(broker);
             }
+        }
+        if self.mirror.is_current() && std::mem::take(&mut self.has_lost_past) {
+            broker.resend_retained();
         }
         self.poll_envelopes(broker, cx);
         loop {
@@ -337,9 +347,8 @@ impl RoomLink {
         Some(match self.phase {
             Phase::Join => Box::pin(self.client.join().map_ok(|_| None)),
             Phase::Follow => {
-                let start =
-                    self.cursor.clone().map_or(Start::Now, Start::Cursor).with_late_if(self.wants_late);
-                Box::pin(self.client.follow(start).map_ok(Some))
+                let start = self.cursor.clone().map_or(Start::Now, Start::Cursor);
+                Box::pin(self.client.follow(Start::WithLate(Box::new(start))).map_ok(Some))
             }
             Phase::LoadRetained | Phase::Send => return None,
         })

@@ -32,9 +32,14 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::{
-        errands, faults::FaultList, features, files, limits::DISK_SILENCE, logs, on_thread, store::StateFile,
+        errands,
+        faults::FaultList,
+        features, files,
+        limits::DISK_SILENCE,
+        logs, on_thread,
+        store::{self, StateFile},
     },
-    engine::{node, rooms::private::sealed, settings::Config},
+    engine::{backup, node, rooms::private::sealed, settings::Config},
 };
 
 /// Interval between checks of whether a session file has become readable. A check does not touch the disk.
@@ -258,6 +263,14 @@ impl SessionFile {
         }
         if let Some((journal, commits)) = files.journal {
             self.restore_journal(journal, &commits, broker, room);
+        }
+        // From now on, each session carries the mark itself.
+        if let Some(mark) = self.path.as_ref().map(|path| path.with_file_name(backup::MQTT_MARK))
+            && store::exists(&mark)
+        {
+            broker.on_backup_restored();
+            // If the mark stays, the clients are only told again after the next start.
+            let _ = std::fs::remove_file(mark);
         }
     }
 

@@ -40,6 +40,13 @@ impl Subscription {
         self.filter.as_str().starts_with(SYSTEM) && !self.filter.as_str().starts_with(CONNECTIONS)
     }
 
+    /// Whether the client asks for the retained messages. `is_new` is set if it did not have the subscription.
+    pub(super) fn wants_retained(&self, is_new: bool) -> bool {
+        // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
+        let retain_handling = self.options >> 4;
+        retain_handling == 0 || retain_handling == 1 && is_new
+    }
+
     pub(super) fn matches(&self, topic: &str) -> bool {
         matches(&self.filter, topic)
     }

@@ -11,6 +11,7 @@ use crate::{
     app::frontend::{
         limits,
         mqtt::{
+            losses::Loss,
             session::{LogPosition, SeriesPosition, Session, Source},
             subscriptions::SYSTEM,
         },
@@ -80,7 +81,8 @@ impl LogReading {
         }
         Source::Log {
             position: LogPosition { offset: self.current_offsets.start, index },
-            end: self.current_offsets.end,
+            // Each message of an envelope has an offset.
+            end: self.current_offsets.start + index as u64 + 1,
         }
     }
 }
@@ -166,6 +168,19 @@ impl Broker {
         }
         if own_position == Some(self.outbox.latest_position().envelope) {
             self.sessions[slot].queue.deferred.on_own_returned();
+        }
+    }
+
+    /// Drops a late message of the envelope that is being handled, and keeps it out of the spans of the sessions that
+    /// would get it from the log.
+    pub(super) fn withhold(&mut self, topic: &str) {
+        let mut is_lost = false;
+        for session in self.sessions.iter_mut().filter(|session| session.matches(topic)) {
+            session.queue.deferred.close();
+            is_lost = true;
+        }
+        if is_lost {
+            self.losses.add(Loss::Late, 1, topic);
         }
     }
 
@@ -265,6 +280,9 @@ impl Broker {
                 let position = LogPosition { offset: offsets.start.max(start.offset), index };
                 if position < start {
                     continue;
+                }
+                if offsets.start + index as u64 >= end {
+                    break;
                 }
                 if self.sessions[slot].queue.bytes >= limit {
                     return position;

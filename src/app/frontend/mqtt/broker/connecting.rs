@@ -197,7 +197,7 @@ impl Broker {
 
         let session = &mut self.sessions[slot];
         // MQTT 3.1 has no Session Present flag.
-        let is_present = !session.is_free() && !connection.is_v31;
+        let is_present = resume(session) && !connection.is_v31;
         write_connack(
             connection,
             is_present,
@@ -304,6 +304,19 @@ impl Broker {
             self.drop_will_if_moved(slot);
         }
     }
+}
+
+/// Prepares a session for a new connection. Returns whether the client can rely on its own part of the state.
+///
+/// After a restore, the client may have got messages and used packet identifiers since the backup. It discards
+/// all that if its session is not present (3.2.2.1.1). The subscriptions and the queue stay, so that it loses no
+/// message.
+fn resume(session: &mut Session) -> bool {
+    let is_from_backup = session.queue.deferred.replace_is_from_backup(false);
+    if is_from_backup {
+        session.unreleased.clear();
+    }
+    !session.is_free() && !is_from_backup
 }
 
 /// Reads the protocol name and level with which a CONNECT begins, and records them in the connection.

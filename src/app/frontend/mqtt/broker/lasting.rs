@@ -116,6 +116,13 @@ impl Broker {
         stored_room == room.as_str()
     }
 
+    /// Marks the sessions that were just read as those of a backup.
+    pub(in crate::app::frontend::mqtt) fn on_backup_restored(&mut self) {
+        for session in &mut self.sessions {
+            session.queue.deferred.replace_is_from_backup(true);
+        }
+    }
+
     /// Adds a session that was read from disk.
     pub(super) fn adopt(&mut self, mut session: Session) {
         session.queue.permissions = self.users.permissions(&session.user, &session.client_id);

@@ -11,7 +11,7 @@ use std::{
 
 use super::{Broker, Provenance, version};
 use crate::{
-    app::frontend::mqtt::losses::Loss,
+    app::frontend::mqtt::{losses::Loss, retained::Replay},
     base::model::{Message, Room},
     embed::{Reply, RoomClient},
     engine::api::{Handle, Refusal, internal::Retained, walk::Walk},
@@ -38,6 +38,11 @@ impl Mirror {
     /// Whether the first pass through the retained messages is complete.
     pub(in crate::app::frontend::mqtt) fn is_loaded(&self) -> bool {
         self.walk.from.is_some()
+    }
+
+    /// Whether the broker's copy has all retained messages that the room is known to have.
+    pub(in crate::app::frontend::mqtt) fn is_current(&self) -> bool {
+        self.is_loaded() && !self.is_stale && self.request.is_none() && self.walk.bookmark.is_none()
     }
 
     /// Sends the next request if one is needed, and handles the node's answer.
@@ -91,6 +96,25 @@ impl Mirror {
 }
 
 impl Broker {
+    /// Sends the retained messages and deletions again to the sessions from before the start. Call it if this node has
+    /// lost a part of its past, as by a restore: their clients may have got messages since that the sessions do not
+    /// know of.
+    pub(in crate::app::frontend::mqtt) fn resend_retained(&mut self) {
+        self.retained.may_lack_delivered_messages = true;
+        self.turn_work += 1;
+        for session in self.sessions.iter_mut().filter(|session| session.is_restored) {
+            let is_new = true;
+            for subscription in session.subscriptions.iter().filter(|each| each.wants_retained(is_new)) {
+                let filter = subscription.filter.as_str();
+                session.queue.deferred.on_subscribe(filter, !is_new, self.log.end());
+                session.queue.replays.cancel(filter);
+                let mut replay = Replay::new(subscription.clone(), &self.retained);
+                replay.has_deletions = true;
+                session.queue.replay(replay);
+            }
+        }
+    }
+
     /// Handles a retained message or a deletion that the room has. Subscribers get it if it is a change.
     pub(in crate::app::frontend::mqtt) fn retain_and_notify_subscribers(
         &mut self,
@@ -127,7 +151,7 @@ impl Broker {
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
             let provenance =
                 if concerns_subscribers && !is_silent { Provenance::Mirrored } else { Provenance::Loaded };
-            self.distribute_by_provenance(message, rank, provenance, age);
+            self.distribute_by_provenance(message, rank, provenance, age, &[]);
         }
     }
 

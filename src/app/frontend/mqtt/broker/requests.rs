@@ -18,6 +18,7 @@ use crate::{
                 Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
             },
             publication::Publication,
+            retained::Replay,
             subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
         },
     },
@@ -218,15 +219,13 @@ impl Broker {
         // A session that lags behind reads its messages from the room's log later. A new filter must not
         // apply to those that are already in the log.
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
-        // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
-        let retain_handling = new.options >> 4;
-        if retain_handling == 0 || retain_handling == 1 && is_new {
+        if new.wants_retained(is_new) {
             new.options |= RETAIN_AS_PUBLISHED;
             self.system.offer(&new, &mut |value, options| session.queue.push(value, options));
             if !is_new {
                 session.queue.replays.cancel(new.filter.as_str());
             }
-            session.queue.replay(new.clone(), &self.retained);
+            session.queue.replay(Replay::new(new.clone(), &self.retained));
             self.trim();
         }
         Ok(new.options & QOS)

@@ -16,8 +16,7 @@ use crate::{
             large::Payloads,
             losses::{Loss, Losses},
             publication::Publication,
-            retained::Retained,
-            subscriptions::Subscription,
+            retained::{Replay, Retained},
         },
     },
     base::model::large::Large,
@@ -53,7 +52,7 @@ pub(super) type Payload = Result<Option<LargePayload>, Loss>;
 
 impl Queue {
     /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
-    pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
+    pub(in crate::app::frontend::mqtt) fn replay(&mut self, replay: Replay) {
         if self.replays.is_empty() {
             for delivery in
                 self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.precedes_replays)
@@ -61,7 +60,7 @@ impl Queue {
                 delivery.options.precedes_replays = true;
             }
         }
-        self.replays.push(subscription, retained);
+        self.replays.push(replay);
     }
 
     /// Whether the next message of a replay belongs at the index `at` of `waiting`.

@@ -15,6 +15,7 @@
 //! ```text
 //! record = entry*                            each ends with NUL, and its fields are separated by spaces
 //! entry  = "span" offset, index, end, count, whether it has a hole | "own" series, number, index | "filter" offset, filter
+//!        | "restored" 1
 //! ```
 
 use std::{
@@ -54,7 +55,7 @@ pub(in crate::app::frontend::mqtt) struct SeriesPosition {
 pub(in crate::app::frontend::mqtt) enum Source {
     /// Nowhere: the message is under `$SYS`, or comes from the room's retained messages.
     Unlogged,
-    /// In the log, in an envelope whose offsets end at `end`.
+    /// In the log. `end` is the offset after the message.
     Log { position: LogPosition, end: u64 },
     /// In an envelope that is on its way to the room.
     Client(SeriesPosition),
@@ -81,6 +82,8 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     /// Retained messages that were queued ahead of the spans. The spans may have older messages on the same
     /// topics, so these are sent again after the spans, if they are still the retained ones.
     overtaking: Vec<Arc<Publication>>,
+    /// Whether the session comes from a backup, and its client has yet to be told that it is not the one that it knows.
+    is_from_backup: bool,
     /// Whether the record differs from the one in the journal.
     is_changed: bool,
 }
@@ -240,6 +243,12 @@ impl Deferred {
         self.connect_offset = log_end;
     }
 
+    /// Sets whether the session comes from a backup, and returns whether it did before.
+    pub(in crate::app::frontend::mqtt) fn replace_is_from_backup(&mut self, is_from_backup: bool) -> bool {
+        self.is_changed |= self.is_from_backup != is_from_backup;
+        std::mem::replace(&mut self.is_from_backup, is_from_backup)
+    }
+
     pub(super) fn was_connected_at(&self, offset: u64) -> bool {
         self.connect_offset <= offset
     }
@@ -320,6 +329,7 @@ impl Deferred {
                     let envelope = Position { series: series as u32, number: number as u32 };
                     deferred.first_awaited_own = Some(SeriesPosition { envelope, index: index as usize });
                 }
+                ("restored", _) => deferred.is_from_backup = true,
                 _ => return None,
             }
         }
@@ -335,6 +345,9 @@ impl fmt::Display for Deferred {
         }
         if let Some(SeriesPosition { envelope, index }) = self.first_awaited_own {
             write!(f, "own {} {} {index}\0", envelope.series, envelope.number)?;
+        }
+        if self.is_from_backup {
+            f.write_str("restored 1\0")?;
         }
         for (filter, offset) in &self.new_filters {
             write!(f, "filter {offset} {filter}\0")?;

@@ -50,6 +50,7 @@ pub(super) fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_e
         age,
         is_earlier,
         is_outdated: false,
+        overtaken: Vec::new(),
     });
 }
 
@@ -244,8 +245,10 @@ fn an_old_message_reaches_the_persistent_sessions_that_had_subscribed_and_is_a_l
 }
 
 #[test]
-fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
-    for (is_wanted, expected) in [(false, vec![]), (true, publish(QOS_1, "t", &[0]))] {
+fn an_overtaken_message_is_a_loss_unless_all_late_messages_are_wanted() {
+    for (is_overtaken, is_wanted) in [(true, false), (true, true), (false, false)] {
+        let is_lost = is_overtaken && !is_wanted;
+        let expected = if is_lost { Vec::new() } else { publish(QOS_1, "t", &[0]) };
         let (broker, [message]) = (&mut broker(1), envelopes(QOS_1));
         let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
         let (position, age) = (Some(Step::default()), Duration::ZERO);
@@ -257,15 +260,16 @@ fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
             age,
             is_earlier: false,
             is_outdated: false,
+            overtaken: if is_overtaken { vec![0] } else { Vec::new() },
         };
         broker.on_late_envelope(&envelope, is_wanted);
-        assert_eq!(broker.losses.count(Loss::Late), usize::from(!is_wanted));
+        assert_eq!(broker.losses.count(Loss::Late), usize::from(is_lost));
         assert_eq!(talk(broker, client, &[]), Ok(expected));
     }
 }
 
 #[test]
-fn a_late_message_that_this_node_has_published_without_mqtt_is_a_loss_too() {
+fn an_overtaken_message_that_this_node_has_published_without_mqtt_is_a_loss_too() {
     let (broker, [mut message]) = (&mut broker(1), envelopes(QOS_1));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
     let data = Data {
@@ -285,6 +289,7 @@ fn a_late_message_that_this_node_has_published_without_mqtt_is_a_loss_too() {
         age,
         is_earlier: true,
         is_outdated: false,
+        overtaken: vec![0],
     };
     broker.on_late_envelope(&envelope, false);
     assert_eq!((broker.losses.count(Loss::Late), talk(broker, client, &[])), (1, Ok(vec![])));
@@ -304,6 +309,7 @@ fn a_retained_value_whose_winner_has_had_its_turn_is_withheld() {
         age,
         is_earlier: false,
         is_outdated: true,
+        overtaken: Vec::new(),
     });
     assert_eq!(talk(broker, client, &[]), numbers(&[1]));
 }

@@ -83,6 +83,7 @@ fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeE
         age: shared.log.age_of(room, &batch, &shared.clocks),
         is_earlier: batch.is_earlier(),
         is_outdated: batch.is_outdated(offset),
+        overtaken: Vec::new(),
         message: *batch.message?,
     })
 }
