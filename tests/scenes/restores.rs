@@ -2,6 +2,7 @@
 
 mod removals;
 mod retained;
+mod strangers;
 
 use std::fs;
 

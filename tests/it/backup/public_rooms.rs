@@ -47,7 +47,7 @@ impl Story {
             rng: Rng::with_seed(seed),
             state: dir.path(if seed.is_multiple_of(2) { "state/warren" } else { "service" }),
             dir,
-            stranger: stranger(),
+            stranger: Node::start("stranger", ROOMS.map(|room| ["--room", room]).as_flattened()),
             choices: Choices::default(),
             backups: Vec::new(),
             is_restored: false,
@@ -56,7 +56,8 @@ impl Story {
     }
 
     fn start(&self, options: &[&str]) -> Node {
-        Node::at_home(&self.dir, "ada", &[&["--state-dir", &self.state], options].concat())
+        let common = ["--state-dir", &self.state, "--bootstrap", &self.stranger.addr];
+        Node::at_home(&self.dir, "ada", &[&common, options].concat())
     }
 
     /// The user joins a public room or creates a private one.
@@ -109,8 +110,7 @@ impl Story {
         }
         let config = self.dir.path("warren.conf");
         let room_file = self.dir.path("rooms");
-        let stranger_addr = self.stranger.addr.clone();
-        let mut options = vec!["--config", &config, "--bootstrap", &stranger_addr];
+        let mut options = vec!["--config", &config];
         let mut files =
             [("warren.conf", b"# none\n".to_vec()), ("warren.env", b"# none\n".to_vec())].to_vec();
         for room in &named {
@@ -145,10 +145,6 @@ impl Story {
         if !is_running {
             self.check_pub();
         }
-        self.stranger.done("whoami", &[]);
-        assert!(self.stranger.other_messages().is_empty(), "{:#?}", self.steps);
-        // Each script meets a new stranger, so that nothing depends on delivery across restores.
-        self.stranger = stranger();
     }
 
     fn check_node(&mut self, node: &mut Node, named: &[&'static str], is_blank: bool) {
@@ -186,10 +182,6 @@ impl Story {
     }
 }
 
-fn stranger() -> Node {
-    Node::start("stranger", ROOMS.map(|room| ["--room", room]).as_flattened())
-}
-
 fn public_rooms(node: &mut Node) -> Vec<String> {
     let me = node.done("whoami", &[]);
     let private = me.texts("privateRooms");
@@ -216,7 +208,7 @@ fn names_the_remedy(ended: &Ended, room: &str) -> bool {
 
 /// Plays one life for each seed. It begins with a backup that is older than a private room.
 fn play(first_seed: u64, mishap: fn(&mut Story)) {
-    for seed in first_seed..first_seed + effort(2, 16) {
+    for seed in first_seed..first_seed + effort(2, 40) {
         let mut story = Story::new(seed);
         story.choose(false);
         story.back_up();
@@ -232,6 +224,8 @@ fn play(first_seed: u64, mishap: fn(&mut Story)) {
                 _ => story.run_script(!story.is_restored),
             }
         }
+        story.stranger.done("whoami", &[]);
+        assert!(story.stranger.other_messages().is_empty(), "{:#?}", story.steps);
     }
 }
 

@@ -39,6 +39,11 @@ const CLOCK_WAIT: Duration = Duration::from_secs(12);
 /// small part of the range that the first bound reserves ([`limits::CLOCK_COUNT`]).
 const MAX_START_OFFSET: Duration = Duration::from_millis(256);
 
+/// Replaces [`MAX_START_OFFSET`] if the bound is only a little ahead of the system clock, as after a quick
+/// restart. A restored node may reach the same bound again, and peers would drop its messages as known ones.
+/// It is short, because it adds to how far the timestamps are ahead.
+const MAX_NEAR_START_OFFSET: Duration = Duration::from_millis(8);
+
 /// A [`Clock`] and its file, if it has one.
 pub(crate) struct PersistentClock {
     clock: Clock,
@@ -93,8 +98,10 @@ impl PersistentClock {
     fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
         let mut clock = Clock::new(bound, wall, now);
         let time = Timestamp::from_wall(wall);
-        if !time.is_plausible() || !clock.latest.is_near(time, limits::CLOCK_FOLLOWED) {
-            let offset = random % Timestamp::default().ahead(MAX_START_OFFSET).bits();
+        if !time.is_plausible() || clock.latest != time {
+            let is_near = time.is_plausible() && clock.latest.is_near(time, limits::CLOCK_FOLLOWED);
+            let max_offset = if is_near { MAX_NEAR_START_OFFSET } else { MAX_START_OFFSET };
+            let offset = random % Timestamp::default().ahead(max_offset).bits();
             clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
         }
         PersistentClock {

@@ -467,6 +467,17 @@ fn two_starts_from_one_file_begin_with_different_timestamps() {
 }
 
 #[test]
+fn two_quick_restarts_from_one_bound_begin_with_different_timestamps() {
+    fastrand::seed(1);
+    let (mut former, last) = started(None, NOON);
+    former.end();
+    for pause_ms in [0, 1, 33, 300, 999] {
+        let [first, second] = [(); 2].map(|()| started(Some(&former), NOON + pause_ms).1);
+        assert!(first != second && first.min(second) > last, "after {pause_ms} ms");
+    }
+}
+
+#[test]
 fn only_a_second_clock_that_is_set_confirms_a_clock() {
     for (own, other, is_confirmed, has_fault) in [
         (NOON, NOON, true, false),
