@@ -26,9 +26,9 @@ use super::{
     Event,
     delivery::{Delivery, MessageEvent},
     filter::{Coverage, Rejected, SubjectFilter},
-    overtaking::Overtaking,
     queue::Queue,
     start_point::{MessageInfo, StartPoint},
+    superseded::Overtaking,
     unpacking::event_of,
     walk::Walk,
 };
