@@ -22,11 +22,13 @@ pub(crate) mod feed;
 pub(crate) mod filter;
 pub(crate) mod internal;
 mod large;
+mod lead;
 pub(crate) mod limits;
 pub(crate) mod log_page;
 mod mail;
 mod mainline;
 mod outbox;
+pub(super) mod overtaking;
 mod paging;
 mod pairing;
 mod part;
@@ -74,7 +76,7 @@ pub(crate) use self::{
 pub(crate) use self::{
     command::ClientTask,
     contacts::{ContactCommand, Holder},
-    event::WholeEnvelope,
+    event::{Audience, WholeEnvelope},
     mainline::MainlineStatus,
     outbox::{OutboxMessage, OutboxState},
     paging::Paging,

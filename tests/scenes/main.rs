@@ -18,6 +18,7 @@ mod mqtt_backlog;
 mod mqtt_late;
 mod mqtt_leaves;
 mod mqtt_syncs;
+mod new_messages;
 mod numbered;
 mod paired_router;
 mod paths;

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::{
     Message, Nick, Timestamp,
-    cursor::SequenceNumber,
+    cursor::{Author, SequenceNumber},
     dating::{Dating, Steady},
 };
 
@@ -53,12 +53,14 @@ pub(crate) struct Standing {
     pub(crate) rank: u64,
     /// The log offset of the winner, if this message has lost and the winner has been appended.
     pub(crate) winner_offset: Option<u64>,
+    /// The author and the place of the winner, if this message has lost. Otherwise the run is 0.
+    pub(crate) winner: (Author, SequenceNumber),
 }
 
 impl Default for Standing {
     /// A message that is not retained is never superseded.
     fn default() -> Self {
-        Standing { rank: u64::MAX, winner_offset: None }
+        Standing { rank: u64::MAX, winner_offset: None, winner: Default::default() }
     }
 }
 
@@ -140,6 +142,13 @@ impl Batch {
     /// values must not get it there.
     pub(crate) fn is_outdated(&self, offset: u64) -> bool {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
+    }
+
+    /// Whether the batch is the current retained message of its subject.
+    pub(crate) fn is_current_value(&self) -> bool {
+        let data = self.message.as_ref().and_then(|message| message.content.data());
+        let (_, winner) = self.standing.winner;
+        data.is_some_and(|data| data.is_retained) && winner.run == 0 && self.standing.winner_offset.is_none()
     }
 
     /// Whether the batch belongs to the series of an MQTT server.

@@ -3,6 +3,8 @@
 //! Unlike other readers, the broker receives whole envelopes, and can delay the node's shutdown until it has
 //! finished.
 
+use std::time::Instant;
+
 use super::{
     Handle,
     event_bus::{EventBus, EventReader},
@@ -64,6 +66,13 @@ impl EventReader {
     /// room's retained messages may then have changed without an event.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_new_earlier_message)
+    }
+
+    /// Records whether the server has clean sessions. They get new messages [ahead of the log](super::overtaking),
+    /// as one reader that began with the first of them.
+    pub(crate) fn set_has_clean_sessions(&self, has_clean_sessions: bool) {
+        let began = &mut self.0.lock().queue.lead.began;
+        *began = has_clean_sessions.then(|| began.unwrap_or_else(Instant::now));
     }
 
     /// Lets the node stop without waiting for this reader.

@@ -6,7 +6,7 @@
 use std::{rc::Rc, sync::Arc, time::Duration};
 
 use super::{
-    Event, WholeEnvelope,
+    Audience, Event, WholeEnvelope,
     filter::{Coverage, SubjectFilter},
     queue::Queue,
     start_point::MessageInfo,
@@ -127,7 +127,7 @@ impl<'a> Delivery<'a> {
 
     /// Whether the batch is a retained message that has already been replaced.
     pub(super) fn is_outdated(&self) -> bool {
-        self.batch().is_outdated(self.appended.offset.unwrap_or_default())
+        self.batch().is_outdated(self.appended.offset.unwrap_or(self.mark))
     }
 
     /// Queues the batch's events for a reader that does not follow the room, if the reader wants the batch.
@@ -146,6 +146,10 @@ impl<'a> Delivery<'a> {
 
     /// Queues the batch as one [`WholeEnvelope`], for the MQTT server.
     pub(super) fn push_envelope(&self, position: Option<Step>, overtaken: Vec<usize>, queue: &mut Queue) {
+        self.push_envelope_to(queue.lead.audience_of(self.batch()), position, overtaken, queue);
+    }
+
+    pub(super) fn push_envelope_to(&self, audience: Audience, position: Option<Step>, overtaken: Vec<usize>, queue: &mut Queue) {
         let batch = self.batch();
         let Some(message) = self.message().cloned() else { return };
         let envelope = WholeEnvelope {
@@ -154,9 +158,11 @@ impl<'a> Delivery<'a> {
             position,
             offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(batch.messages)),
             age: self.age,
-            is_earlier: batch.is_earlier(),
+            // The clean sessions began before any batch that they get ahead of the log.
+            is_earlier: batch.is_earlier() && audience != Audience::Clean,
             is_outdated: self.is_outdated(),
             overtaken,
+            audience,
         };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }

@@ -125,6 +125,18 @@ pub(crate) struct WholeEnvelope {
     /// For a late message, the indices of the payloads on whose subjects the reader may already have got a later one of
     /// the same author.
     pub(crate) overtaken: Vec<usize>,
+    pub(crate) audience: Audience,
+}
+
+/// The MQTT sessions that get an envelope.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Audience {
+    #[default]
+    All,
+    /// The envelope comes [ahead of the log](super::overtaking), and will come again from there.
+    Clean,
+    /// The clean sessions have got the envelope, or later ones of its author, ahead of the log.
+    Persistent,
 }
 
 /// Why a member has left.

@@ -15,6 +15,7 @@ use super::{
     Event, Refusal,
     feed::Feed,
     filter::Progress,
+    lead::Lead,
     queue::{Item, Queue, size},
 };
 use crate::{
@@ -457,6 +458,7 @@ impl EventBus {
             client,
             filter,
             progress: Progress::of_client(client),
+            lead: Lead::beginning_now(),
             is_closed: readers.is_closed,
             skips_earlier: readers.skips_earlier,
             ..Queue::default()

@@ -18,6 +18,8 @@
 //!
 //! A position whose `time` is the default was set without reading a message: see [`Feed::leave_out`].
 
+mod ahead;
+
 use std::{ops::Range, sync::Arc};
 
 use libp2p::PeerId;
@@ -275,8 +277,7 @@ impl Feed {
     /// Whether the reader has received a message of the run of `end`, or has to receive all further messages
     /// of that run for another reason.
     fn has_begun_run(&self, end: Position) -> bool {
-        let run = self.cursor.position(end.author, end.next.run);
-        run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
+        self.next_number_in_begun(end.author, end.next.run).is_some()
     }
 
     /// Moves the cursor past an unwanted message, so that nothing up to there counts as missed. The position
@@ -678,6 +679,7 @@ impl Feed {
         if queue.is_broker() && *is_late && follower.start_point.wants(info) {
             delivery.push_envelope(None, Vec::new(), queue);
         }
+        self.queue_overtaken_value(batch, queue);
         if self.bookmark.is_none() && offset.is_some() {
             self.leave_out(info.end, delivery.now);
         }
@@ -813,7 +815,12 @@ impl Feed {
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must
     /// get the same final value.
     fn is_withheld_as_outdated(&self, delivery: &Delivery<'_>) -> bool {
-        self.wants_retained() && delivery.is_outdated()
+        // The follower may have got the replacement ahead of the log.
+        let has_winner = || {
+            let (author, winner) = delivery.batch().standing.winner;
+            self.next_number_in_begun(author, winner.run) > Some(winner.number)
+        };
+        self.wants_retained() && (delivery.is_outdated() || has_winner())
     }
 
     /// Whether the reader has already read messages of a later run of the same author.

@@ -8,6 +8,7 @@ use super::{
     Event, MailEvent,
     event::WholeEnvelope,
     filter::{Progress, Rejected},
+    lead::Lead,
     limits,
 };
 use crate::{
@@ -91,6 +92,8 @@ pub(crate) struct Queue {
     pub(super) mutes_unfollowed_rooms: bool,
     /// The positions of the messages that its subject filters have rejected.
     pub(super) progress: Progress,
+    /// The held messages that the reader has got without a cursor.
+    pub(super) lead: Lead,
     pub(super) events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     pub(super) bytes: usize,
@@ -115,7 +118,7 @@ impl Queue {
         if self.wants_only_chat && !message.content.is_conversation() {
             return false;
         }
-        if self.filter.is_some() || !self.wants_unfollowed_rooms() {
+        if self.filter.is_some() || !self.wants_unfollowed_rooms() || self.lead.has_passed(batch) {
             return false;
         }
         match batch.origin {
@@ -149,7 +152,7 @@ impl Queue {
 
     /// Whether a batch fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
     /// from the history. An empty queue takes any batch, and a queue with unreported drops takes none.
-    pub(super) fn has_space_for(&self, batch: &Batch) -> bool {
+    pub(crate) fn has_space_for(&self, batch: &Batch) -> bool {
         if self.missed > 0 {
             return false;
         }

@@ -159,6 +159,18 @@ impl StartPoint {
         !self.is_from_other_log && self.beginning.log == self.present.mark.log && distance_ms <= ROUNDING_MS
     }
 
+    /// Returns when the reader began, if it wants no earlier messages and the steady clock can tell which
+    /// those are.
+    pub(super) fn beginning_from_now(&self) -> Option<Steady> {
+        let is_from_now = self.is_from_now || (self.is_resumed && self.first_began_from_now());
+        is_from_now.then_some(self.beginning.steady)
+    }
+
+    /// Estimates since when the messages that the reader lacks were written.
+    pub(super) fn lacks_since(&self) -> Steady {
+        self.beginning_from_now().or_else(|| self.last_read_at()).unwrap_or(self.beginning.steady)
+    }
+
     /// Estimates when the reader last read, or wants to begin, by this node's clock. Returns `None` if one of
     /// the clocks is wrong.
     pub(crate) fn last_read_at(&self) -> Option<Steady> {
@@ -181,7 +193,14 @@ impl StartPoint {
         // `written.at` is the latest possible time, so it is proof only if it is exact.
         let is_dated_after_beginning = written.at >= self.beginning.steady;
         let follows_restart = offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
-        let may_be_new = is_dated_after_beginning || follows_restart;
+        // A reader that has got a later message of the author has overtaken this one, unless the author's
+        // clock has been set back since.
+        let author_time = self.author_time(end.time, written).ahead(CLOCK_SET_BACK);
+        let is_overtaken = || {
+            self.cursor.of_author(end.author).any(|read| end.time < read.time && read.time <= author_time)
+                && !self.is_since_start(message)
+        };
+        let may_be_new = is_dated_after_beginning || (follows_restart && !is_overtaken());
         // Whether the message has reached this node since this start point was created, and not as history.
         let has_arrived_live = offset
             .is_some_and(|(offset, origin)| origin != Origin::Earlier && offset >= self.present.mark.offset);
@@ -206,7 +225,7 @@ impl StartPoint {
             (_, Some(read)) => {
                 // By its timestamp, the message precedes what the reader has read. It can be unread only if
                 // the author's clock has been set back since.
-                let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
+                let is_set_back = author_time < read.time;
                 let has_usable_age = written.is_exact || !written.is_shown_time_trusted;
                 is_set_back && (may_be_new || (has_usable_age && self.is_since_start(message)))
             }

@@ -16,6 +16,9 @@
 //! then sends 2 and 3, all three are appended in order. If nobody has them, 4 is appended after a gap of two
 //! messages.
 //!
+//! A reader that wants none of the missing messages gets held batches
+//! [ahead of the log](crate::engine::api::overtaking).
+//!
 //! The stage is *settled* once this node has compared its history with a neighbour since it was last alone.
 //! Until then, even a batch without a visible hole may have predecessors that a neighbour will send.
 
@@ -23,6 +26,7 @@ mod author_clock;
 mod listening;
 mod round;
 mod sequence;
+mod stretches;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -34,13 +38,13 @@ use std::{
 
 use libp2p::PeerId;
 
-pub(crate) use self::round::Neighbours;
 use self::{
     listening::Listening,
     round::Round,
     sequence::{Sequence, SharedState},
     waiting::Trigger,
 };
+pub(crate) use self::{round::Neighbours, stretches::NewsAnswer};
 use super::{
     history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
     limits,
@@ -58,7 +62,7 @@ use crate::{
             spans::Spans,
         },
     },
-    engine::api::start_point::MessageInfo,
+    engine::api::{overtaking::HeldMessages, start_point::MessageInfo},
 };
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
@@ -91,6 +95,8 @@ pub(crate) struct Order {
     next_check: Option<Instant>,
     /// Bytes of the held batches.
     held_bytes: usize,
+    /// Whether the readers are due another offer of the held batches.
+    is_offer_due: bool,
     /// Released batches that the log has yet to take.
     ready: VecDeque<Appended>,
 }
@@ -117,6 +123,7 @@ impl Order {
             next_round: now,
             next_check: None,
             held_bytes: 0,
+            is_offer_due: false,
             ready: VecDeque::new(),
         }
     }
@@ -167,6 +174,7 @@ impl Order {
         }
         let bytes_after = sequence.held_bytes;
         self.held_bytes = self.held_bytes + bytes_after - bytes_before;
+        self.is_offer_due |= bytes_before + bytes_after > 0;
         if bytes_after > 0 {
             self.next_check.get_or_insert(now + limits::ORDER_TICK);
         }
@@ -224,6 +232,31 @@ impl Order {
     /// Returns the bytes of the held batches.
     pub(crate) fn bytes(&self) -> usize {
         self.held_bytes
+    }
+
+    /// Whether the held batches have changed or were checked since the last call.
+    pub(crate) fn take_is_offer_due(&mut self) -> bool {
+        std::mem::take(&mut self.is_offer_due)
+    }
+
+    /// Returns the held messages of each author that has some.
+    pub(crate) fn held_messages(&self) -> Vec<HeldMessages<'_>> {
+        let waiting = self.sequences.values().filter(|sequence| sequence.is_waiting());
+        waiting.map(|sequence| sequence.held_messages(&self.ledger)).collect()
+    }
+
+    /// Records in which runs a neighbour has recent messages.
+    pub(crate) fn on_news_answer(&mut self, answer: &NewsAnswer<'_>) {
+        for sequence in self.sequences.values_mut() {
+            sequence.on_news_answer(answer);
+        }
+        self.is_offer_due = true;
+    }
+
+    /// Whether the log has all that an author has written so far, as far as this node can know.
+    pub(crate) fn is_current(&self, author: &PeerId) -> bool {
+        let is_waiting = self.sequences.get(&author_of(author)).is_some_and(|sequence| sequence.is_waiting());
+        (self.is_settled && !is_waiting) || self.listening.local == Some(*author)
     }
 
     /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
@@ -414,6 +447,7 @@ impl Order {
 
     /// Releases the batches that have waited enough, and the batches that follow them.
     fn release(&mut self, trigger: Trigger<'_>, now: Instant) {
+        self.is_offer_due |= self.held_bytes > 0;
         let (sequences, mut shared) = self.split(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // Release in the order of timestamps, so that a conversation reads as it happened.

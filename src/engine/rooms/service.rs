@@ -46,7 +46,7 @@ mod writers;
 
 use std::{
     net::IpAddr,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
@@ -367,6 +367,9 @@ impl Rooms {
         if fetched.has_gap {
             self.shared.report_unreadable(&fetched.ended.room);
         }
+        if let Some(news) = fetched.ended.news {
+            return self.recovery.on_news(news, fetched, &mut self.shared);
+        }
         self.recovery.on_validated(fetched, &mut self.shared);
         self.sending.apply_receipt(&fetched.ended, &self.shared);
     }
@@ -406,7 +409,10 @@ impl Rooms {
     /// Catches up after this machine has slept: owners may have changed keys, and messages may have been
     /// missed.
     pub(crate) fn on_wake(&mut self, now: Instant) {
+        let steady_before = self.shared.clocks.steady();
         self.shared.clocks.on_wake(now);
+        let slept = Duration::from_millis(self.shared.clocks.steady().abs_diff(steady_before));
+        self.shared.membership.event_bus().each_reader(&mut |_, queue| queue.on_wake(slept));
         self.shared.compare_all();
         self.shared.membership.privacy_mut().private_rooms.on_wake(now);
     }
@@ -451,6 +457,9 @@ impl Rooms {
         self.readers.poll(&mut self.shared);
         self.route_answers();
         for room in &rooms {
+            self.offer_held(room, cx);
+        }
+        for room in &rooms {
             self.sending.poll_missing_members(room, &mut self.shared, cx);
             // Republishes the values that this node retained without a neighbour, if older values have
             // displaced them.
@@ -464,6 +473,15 @@ impl Rooms {
         }
         self.shared.membership.expire(now, &self.shared.clocks);
         self.route(cx);
+    }
+
+    /// Lets a room's new messages overtake its past, and requests the new messages that readers lack.
+    fn offer_held(&mut self, room: &Room, cx: &mut Context<'_>) {
+        let shared = &mut self.shared;
+        if shared.log.with_ordering_stage(room, Order::take_is_offer_due, &shared.clocks) == Some(true) {
+            let awaited = readers::offer_held(room, &mut self.references, shared);
+            self.recovery.request_news(room, awaited, shared, cx);
+        }
     }
 
     /// Serves the exchanges and the disk, and validates some of what neighbours have sent.

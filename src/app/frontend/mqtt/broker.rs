@@ -53,7 +53,7 @@ use crate::{
         },
     },
     engine::{
-        api::WholeEnvelope,
+        api::{Audience, WholeEnvelope},
         limits::PAYLOAD_PIECE_BYTES,
         rooms::series::{Position, Value},
         settings::MqttUser,
@@ -86,9 +86,12 @@ pub(super) struct Broker {
     pub(super) has_disk_failed: bool,
     /// How far the broker has read the log.
     log: LogReading,
+    /// The sessions that get the envelope that is being handled.
+    audience: Audience,
     /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
-    /// broker sends an envelope again if it cannot tell whether it has sent it already.
-    recent_qos2_envelopes: VecDeque<(Option<PeerId>, Position)>,
+    /// broker sends an envelope again if it cannot tell whether it has sent it already. The flag is set if
+    /// only the clean sessions have got the envelope.
+    recent_qos2_envelopes: VecDeque<(Option<PeerId>, Position, bool)>,
     pub(super) losses: Losses,
     pub(super) room_state: RoomState,
     /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
@@ -203,6 +206,7 @@ impl Broker {
             next_warning_at: Uptime(0),
             system: SystemTopics::default(),
             has_gap: false,
+            audience: Audience::All,
             counts: Counts::default(),
             local_peer: None,
             stopping: None,
@@ -460,6 +464,10 @@ impl Broker {
         self.stopping.is_none() && self.congested_until.is_none() && self.turn_work < limits::MQTT_TURN_BYTES
     }
 
+    pub(super) fn has_clean_sessions(&self) -> bool {
+        self.sessions.iter().any(|session| !session.is_free() && !session.is_persistent())
+    }
+
     /// Handles an envelope that the room delivers, and decides which sessions get its messages.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         // `is_earlier`: the message is from before this node joined the room, or from long ago.
@@ -587,13 +595,12 @@ impl Broker {
 
     /// Returns whether an envelope has been seen before, and records it as seen.
     fn record_and_check_duplicate(&mut self, author: Option<PeerId>, position: Position) -> bool {
-        let is_known = self
-            .recent_qos2_envelopes
-            .iter()
-            .any(|(known_author, known_position)| *known_position == position && *known_author == author);
+        let is_ahead = self.audience == Audience::Clean;
+        let is_known = self.recent_qos2_envelopes.contains(&(author, position, false))
+            || self.recent_qos2_envelopes.contains(&(author, position, is_ahead));
         if !is_known {
             self.recent_qos2_envelopes.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
-            self.recent_qos2_envelopes.push_front((author, position));
+            self.recent_qos2_envelopes.push_front((author, position, is_ahead));
         }
         is_known
     }
@@ -739,6 +746,7 @@ impl Broker {
     ) {
         let topic = message.topic.as_str();
         let has_gap = self.has_gap;
+        let audience = self.audience;
         let now = self.elapsed();
         // A missed message that was published as retained goes only to restored sessions here. The others get
         // the change as `Provenance::Mirrored`.
@@ -760,7 +768,7 @@ impl Broker {
             Provenance::Missed => {
                 is_missed_and_unretained && was_subscribed_then(session) && session.is_persistent()
             }
-            _ => true,
+            _ => audience == Audience::All || session.is_persistent() == (audience == Audience::Persistent),
         };
         let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
         let will_follow = |entry: &RetainedEntry| is_ordered && entry.version.has_author_of(version);

@@ -123,6 +123,7 @@ impl RoomLink {
         // A leaf takes part in the room through a link to one member, its hub. Tell the broker whether this
         // node is a leaf, and which of its links are up.
         broker.leaf = self.client.leaf();
+        self.events.set_has_clean_sessions(broker.has_clean_sessions());
         if let Some(storage) = self.client.broker_storage() {
             broker.retained.space = storage.space;
             broker.has_disk_failed = storage.has_failed;

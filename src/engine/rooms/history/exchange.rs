@@ -16,7 +16,7 @@ use libp2p::PeerId;
 
 use super::{
     Entry, limits,
-    link::{DataResponse, Link, Need},
+    link::{DataResponse, Link, Need, News},
     log::Remembered,
     pass::Pass,
     sweep::Sweep,
@@ -73,6 +73,8 @@ pub(crate) struct Ended {
     /// time. `None` if no such comparison has begun.
     pub(crate) compared_since: Option<Timestamp>,
     pub(crate) lent_keys: LentKeys,
+    /// Set if this node has asked only for recent messages, outside of any sweep.
+    pub(crate) news: Option<News>,
 }
 
 /// The encoded keys that the peer has sent for its envelopes: once for the comparison by numbers, and once for
@@ -110,6 +112,7 @@ impl Ended {
             by_numbers: None,
             compared_since: None,
             lent_keys: LentKeys::default(),
+            news: None,
         }
     }
 
@@ -211,6 +214,29 @@ pub(super) async fn ask(
             side.push_nothing();
         }
         run_steps(&mut stream, &mut side, keys, ended).await?;
+    }
+    stream.close().await
+}
+
+/// Runs the initiator's side of an exchange for [`News`], which ends after the comparison by numbers.
+pub(super) async fn ask_for_news(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    Offer { topic, since, own, pass }: Offer,
+    link: Link,
+    ended: &mut Ended,
+) -> io::Result<()> {
+    // A peer that wants retained values would also be sent all undelivered messages, however old.
+    let wants_retained = false;
+    let mut hello = Hello::new(&topic, since, wants_retained, &pass).with_selection(&own);
+    hello.request.clone_from(&link.request);
+    write(&mut stream, hello).await?;
+    let answer: Hello = read_with_timeout(&mut stream).await?;
+    if !pass.accepts(&answer.proof) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    ended.window = answer.window();
+    if !answer.request.is_empty() {
+        by_numbers::compare(&mut stream, &link, answer.request, own.window, ended).await?;
     }
     stream.close().await
 }

@@ -103,6 +103,7 @@ pub(crate) fn stream(input: &[u8]) -> bool {
 fn with_link<F: Future>(history: &History, side: impl FnOnce(Link) -> F) -> F::Output {
     let (requests, receiver) = async_channel::unbounded();
     let link = Link {
+        news: None,
         requests,
         request: Vec::new(),
         has_compared_by_numbers: false,

@@ -91,6 +91,10 @@ const _: () = assert!(HISTORY_EXCHANGES > STREAMS_PER_PEER);
 /// Maximum duration of an exchange: enough for 1 MB at 128 kbit/s.
 pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
 
+/// How long a paced exchange lets one burst of messages occupy the link, which is how long it can delay a new
+/// message.
+pub(crate) const BURST_TIME: Duration = Duration::from_secs(1);
+
 /// How long a peer may take for one step. If it takes longer, the next exchange is tried with another peer.
 pub(crate) const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 

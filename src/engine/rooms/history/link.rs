@@ -52,6 +52,8 @@ pub(crate) struct DataRequest {
     /// Whether the peer has said that it stays in the room, and so is sent this node's undelivered messages
     /// however old they are.
     pub(crate) is_peer_staying: bool,
+    /// Set if this node wants only recent messages.
+    pub(crate) news: Option<News>,
     pub(crate) answer: oneshot::Sender<DataResponse>,
 }
 
@@ -68,6 +70,15 @@ pub(crate) struct Link {
     pub(crate) max_window_bytes: usize,
     /// When the exchange began.
     pub(crate) began: Steady,
+    /// Set if this node wants only recent messages.
+    pub(crate) news: Option<News>,
+}
+
+/// A request for only the messages that were written since a time.
+#[derive(Clone, Copy)]
+pub(crate) struct News {
+    pub(crate) since: Steady,
+    pub(crate) asked_at: Steady,
 }
 
 impl Link {
@@ -89,9 +100,10 @@ impl Link {
         need: Need,
     ) -> io::Result<DataResponse> {
         let (answer, response) = oneshot::channel();
+        let request =
+            DataRequest { room: room.clone(), peer, need, is_peer_staying, news: self.news, answer };
         // If the node has stopped, `answer` is dropped with the request, and the wait below fails.
-        let _ =
-            self.requests.try_send(DataRequest { room: room.clone(), peer, need, is_peer_staying, answer });
+        let _ = self.requests.try_send(request);
         response.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

@@ -22,7 +22,8 @@
 //! ages    = (age * 4 + 1 if exact + 2 if dated)*       in `ranges`, one for each of the step's `envelopes`
 //! ```
 //! Ages are milliseconds: see [`Dating`]. In a step with messages, `handled` is 1 if another one follows, and
-//! 2 if the rest is left for the next exchange.
+//! 2 if the rest is left for the next exchange. If both windows say that messages are paced, it can also be 3:
+//! another step follows once the other side has answered with an empty one.
 
 use super::{
     ledger::{Checkpoint, Ledger},

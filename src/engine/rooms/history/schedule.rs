@@ -208,9 +208,17 @@ impl Schedule {
     }
 
     /// Records that a neighbour begins an exchange. Returns `None` if the neighbour has to try again later.
-    pub(super) fn answer(&mut self, room: Room, peer: PeerId, now: Instant) -> Option<Ended> {
+    /// One that `only_fetches` sends no messages, and so need not wait for the first exchange.
+    pub(super) fn answer(
+        &mut self,
+        room: Room,
+        peer: PeerId,
+        only_fetches: bool,
+        now: Instant,
+    ) -> Option<Ended> {
         // Two nodes that begin at the same time must not refuse each other.
-        if self.must_wait(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
+        let is_crossing = self.running.get(&room).is_some_and(|running| running.peer == peer);
+        if self.must_wait(&room, now) && !is_crossing && !only_fetches {
             return None;
         }
         self.note_first_exchange(&room, now);
@@ -336,6 +344,8 @@ fn plan_next_window(
         compared_since: ended.compared_since,
         only_fetches: sweep.only_fetches || ended.has_reached_send_limit,
         halvings: sweep.halvings.saturating_sub(u8::from(was_quick)),
+        // Only a full exchange shows the speed of the link.
+        is_link_fast: ended.is_cut() && sweep.halvings == 0 && now < ended.began + 2 * limits::BURST_TIME,
         is_fetching: has_new_messages,
         failures: 0,
         ..sweep
@@ -370,7 +380,10 @@ fn plan_retry(
     let was_slow = now >= ended.began + limits::HISTORY_PATIENCE && has_answered;
     let is_fetching = has_new_messages || (was_slow && sweep.is_awaited);
     let halvings = if was_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
-    Some(PlannedExchange { at: now + pause, sweep: Sweep { failures, is_fetching, halvings, ..sweep } })
+    Some(PlannedExchange {
+        at: now + pause,
+        sweep: Sweep { failures, is_fetching, halvings, is_link_fast: false, ..sweep },
+    })
 }
 
 /// Returns a random delay, so that a newcomer's neighbours do not all begin an exchange at once.

@@ -20,7 +20,7 @@ pub(crate) use super::{
     schedule::delay,
 };
 use super::{
-    exchange::{ask, read, respond},
+    exchange::{ask, ask_for_news, read, respond},
     limits,
     link::Link,
     schedule::Schedule,
@@ -132,6 +132,18 @@ impl Exchanges {
         });
     }
 
+    /// Begins an exchange for the news that `link` names. It runs beside the exchanges of the schedule.
+    pub(crate) fn request_news(&mut self, room: Room, peer: PeerId, offer: Offer, link: Link, now: Instant) {
+        let sweep = Sweep { only_fetches: true, ..Sweep::ALL };
+        let mut ended = Ended { news: link.news, ..Ended::new(peer, room, Some(sweep), now) };
+        let stream = self.protocol.open(peer);
+        self.protocol.spawn(async move {
+            let exchange = async { ask_for_news(stream.await?, offer, link, &mut ended).await };
+            ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;
+            ExchangeResult::Ended(ended)
+        });
+    }
+
     /// Handles an event, and returns the exchange if it has ended. `offer` is this node's side for a peer
     /// that has greeted. Without one, the peer is refused.
     pub(crate) fn handle(
@@ -163,7 +175,7 @@ impl Exchanges {
                 let (room, offer, link) = offer?;
                 // The task's result if it loses its slot to another peer.
                 let displaced = ExchangeResult::Ended(Ended::new(peer, room.clone(), None, now));
-                let mut ended = self.schedule.answer(room, peer, now)?;
+                let mut ended = self.schedule.answer(room, peer, hello.window().only_fetches, now)?;
                 let respond = async move {
                     let exchange = respond(stream, hello, offer, link, &mut ended);
                     ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;

@@ -26,6 +26,8 @@ pub(crate) struct Sweep {
     /// How often the size of a window is halved for a slow link. See
     /// [`Window::halvings`](super::window::Window::halvings).
     pub(crate) halvings: u8,
+    /// Whether the latest exchange was so short that the next one need not be paced.
+    pub(crate) is_link_fast: bool,
     /// Whether the sweep only passes on messages that gossip was still spreading. It is skipped if the
     /// neighbour has them when it is due.
     pub(crate) is_optional: bool,
@@ -52,6 +54,7 @@ impl Sweep {
             compared_since: None,
             only_fetches: false,
             halvings: 0,
+            is_link_fast: false,
             is_optional: false,
             requested_at: None,
             is_awaited: false,
@@ -83,6 +86,7 @@ impl Sweep {
             compared_since: if is_same_progress { self.compared_since } else { None },
             only_fetches: (self.only_fetches && other.only_fetches) || is_link_slow,
             halvings,
+            is_link_fast: self.is_link_fast || other.is_link_fast,
             is_optional: self.is_optional && other.is_optional,
             requested_at: self.requested_at.zip(other.requested_at).map(|(one, other)| one.max(other)),
             is_awaited: self.is_awaited || other.is_awaited,

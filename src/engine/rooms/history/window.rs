@@ -9,7 +9,8 @@
 //! Hello::window = from, until, needed_after, budget, bytes, flags, run, next << 32 | gap_end,
 //!                 and optionally waiting_from        8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
-//!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
+//!                 8 it waits for messages of a neighbour, 16 its disk has failed, 32 messages are paced,
+//!                 halvings << 8
 //! ```
 
 use super::limits;
@@ -26,6 +27,7 @@ enum Flag {
     OnlyFetches = 4,
     AwaitsNeighbour = 8,
     HasDiskFailed = 16,
+    IsPaced = 32,
 }
 
 /// A span of timestamps, and the state of the side that sends it.
@@ -52,6 +54,9 @@ pub(crate) struct Window {
     pub(crate) awaits_neighbour: bool,
     /// Whether the side's disk has failed. The disk may hold further messages.
     pub(crate) has_disk_failed: bool,
+    /// Whether the messages of a comparison by numbers are sent in bursts, each of which is acknowledged. The
+    /// initiator asks for that, and the responder repeats it to agree.
+    pub(crate) is_paced: bool,
     /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
     /// The timestamp from which on the side has messages that wait for a receiver. The other side compares and
@@ -100,6 +105,7 @@ impl Window {
             | bit(Flag::OnlyFetches, self.only_fetches)
             | bit(Flag::AwaitsNeighbour, self.awaits_neighbour)
             | bit(Flag::HasDiskFailed, self.has_disk_failed)
+            | bit(Flag::IsPaced, self.is_paced)
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
@@ -130,6 +136,7 @@ impl Window {
             is_fetching: has(Flag::IsFetching),
             awaits_neighbour: has(Flag::AwaitsNeighbour),
             has_disk_failed: has(Flag::HasDiskFailed),
+            is_paced: has(Flag::IsPaced),
             progress: Progress {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Bytes that a waiting message costs in addition to its content.
-pub(super) const ORDER_ITEM_BYTES: usize = 448;
+pub(super) const ORDER_ITEM_BYTES: usize = 480;
 
 /// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
 /// first message arrives later, and no neighbour has the message before it, the reader is notified of a
@@ -57,6 +57,8 @@ pub(super) struct Sequence {
     next: Option<SequenceNumber>,
     /// The timestamp of the latest appended batch.
     latest_time: Timestamp,
+    /// When the latest appended message was written.
+    pub(super) appended_until: Steady,
     /// The number of the message after the current run's latest gap, or 0.
     gap_end: u32,
     /// Whether the current run is heard: one of its batches was written while this node listened, so that any
@@ -68,7 +70,7 @@ pub(super) struct Sequence {
     /// Whether the latest appended batch was a goodbye, which ends its run.
     has_ended: bool,
     /// The batches that wait, sorted by [`Held::rank`].
-    held: VecDeque<Held>,
+    pub(super) held: VecDeque<Held>,
     /// Bytes of the held batches.
     pub(super) held_bytes: usize,
     /// When a batch last arrived that sorts before all held batches.
@@ -82,7 +84,10 @@ pub(super) struct Held {
     /// round.
     arrived: Instant,
     /// When the batch was really added to the held batches, even if it came during a round.
-    held_since: Instant,
+    pub(super) held_since: Instant,
+    /// A neighbour has shown that the messages missing directly before the batch were written before this
+    /// time.
+    pub(super) missing_until: Steady,
     /// The next number to append in the batch's run, if any of the run has been appended. This field and the
     /// next five are valid only for the first held batch.
     expected: Option<u32>,
@@ -161,6 +166,7 @@ impl Sequence {
             arrived: Spans::default(),
             next: None,
             latest_time: Timestamp::default(),
+            appended_until: Steady::MIN,
             gap_end: 0,
             is_heard: false,
             was_live: false,
@@ -209,6 +215,7 @@ impl Sequence {
             batch,
             arrived,
             held_since: shared.now,
+            missing_until: Steady::MAX,
             expected,
             is_heard: false,
             would_be_missed: false,
@@ -432,7 +439,7 @@ impl Sequence {
     }
 
     /// Returns the latest time at which the messages before a batch can have been written.
-    fn latest_write_time(&self, batch: &Batch, ledger: &Ledger) -> Steady {
+    pub(super) fn latest_write_time(&self, batch: &Batch, ledger: &Ledger) -> Steady {
         // A goodbye from an author's list of ended runs is dated like the first message of its run.
         let is_ending = batch.is_goodbye && batch.is_earlier();
         let successor_began =
@@ -545,6 +552,9 @@ impl Sequence {
             self.was_live |= !batch.is_earlier();
             self.is_heard = is_heard || batch.written.at >= shared.listening.start;
             self.latest_time = batch.time;
+            if batch.messages > 0 {
+                self.appended_until = batch.written.at;
+            }
             self.has_ended = batch.is_goodbye;
         }
         let written_by = self.latest_write_time(&batch, shared.ledger);

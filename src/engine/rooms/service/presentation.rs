@@ -69,6 +69,15 @@ fn present_with_repeats(room: &Room, batch: &mut Batch, shared: &Shared) {
     repeats::identify(batch);
 }
 
+/// [Presents](present) a batch that has just arrived.
+pub(super) fn present_new(room: &Room, batch: &mut Batch, shared: &Shared) {
+    // A removed device whose clock is behind dates a new message before its removal.
+    if !batch.is_earlier() && shared.membership.is_shut_out(&batch.author) {
+        batch.message = None;
+    }
+    present(room, batch, shared);
+}
+
 /// Whether this hub has published a message for its leaves, and all of those leaves are muted.
 fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
     let membership = &shared.membership;

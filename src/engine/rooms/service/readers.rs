@@ -6,17 +6,21 @@
 
 mod backlog;
 mod floors;
+mod held;
 mod log_pages;
 mod pages;
 mod retained;
 
 use std::time::Instant;
 
-pub(super) use self::retained::with_envelopes;
 use self::{backlog::Backlog, pages::Page};
+pub(super) use self::{
+    held::{AwaitedNews, offer_held},
+    retained::with_envelopes,
+};
 use super::{
     Context, Rooms,
-    presentation::{present, presented_batch},
+    presentation::{present, present_new, presented_batch},
     shared::Shared,
 };
 use crate::{
@@ -142,12 +146,7 @@ impl Readers {
     ) {
         let batch = &mut appended.batch;
         let is_leaving = shared.log.logged(room).is_some_and(|state| state.is_leaving);
-
-        // A removed device whose clock is behind dates a new message before its removal.
-        if !batch.is_earlier() && shared.membership.is_shut_out(&batch.author) {
-            batch.message = None;
-        }
-        present(room, batch, shared);
+        present_new(room, batch, shared);
         // The collected earlier messages are shown before a live message or a gap, to keep the order.
         let is_live_message = batch.message.is_some() && !batch.is_earlier();
         if appended.gap > 0 || is_live_message {

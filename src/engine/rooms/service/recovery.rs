@@ -4,6 +4,7 @@
 //! it.
 
 mod overdue;
+mod news;
 mod supply;
 
 use std::{
@@ -111,6 +112,8 @@ pub(super) struct Recovery {
     /// For each room, the earliest time at which new messages lead to another comparison with all neighbours.
     earliest_sweeps: FlatMap<Room, Instant>,
     pub(super) overdue: OverdueMembers,
+    /// The rooms in which a reader waits for [`news`].
+    news: FlatMap<Room, news::NewsRequests>,
 }
 
 impl Recovery {
@@ -128,6 +131,7 @@ impl Recovery {
             last_neighbour_at: now,
             earliest_sweeps: FlatMap::default(),
             overdue: OverdueMembers::new(streams),
+            news: FlatMap::default(),
         }
     }
 
@@ -176,6 +180,7 @@ impl Recovery {
 
     pub(super) fn on_left(&mut self, room: &Room, shared: &mut Shared) {
         self.earliest_sweeps.remove(room);
+        self.news.remove(room);
         shared.exchanges.on_left(room);
     }
 
@@ -523,6 +528,7 @@ fn next_window(room: &Room, sweep: &Sweep, shared: &Shared) -> Window {
         terms,
         halvings: sweep.halvings.max(min_halvings),
         only_fetches: sweep.only_fetches,
+        is_paced: !sweep.is_link_fast,
         ..Window::default()
     }
 }

@@ -197,18 +197,31 @@ impl RoomLog {
         let is_holding = state.order.bytes() > 0;
 
         self.append_ready(room, clocks);
-        let max_bytes = ORDER_BYTES.max(self.keep().bytes / ORDER_BUDGET_DIVISOR);
-        let max_bytes = if self.is_low_on_memory { max_bytes / 2 } else { max_bytes };
         // All rooms share one budget for held batches. Above the budget, the room that holds most has to
         // release some.
         while is_holding
-            && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > max_bytes
+            && self.held_bytes() > self.max_held_bytes()
             && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
         {
             state.order.free_memory(clocks.now());
             let room = room.clone();
             self.append_ready(&room, clocks);
         }
+    }
+
+    /// Returns the bytes of the batches that the ordering stages of all rooms hold.
+    fn held_bytes(&self) -> usize {
+        self.rooms.values().map(|state| state.order.bytes()).sum()
+    }
+
+    fn max_held_bytes(&self) -> usize {
+        let max_bytes = ORDER_BYTES.max(self.keep().bytes / ORDER_BUDGET_DIVISOR);
+        if self.is_low_on_memory { max_bytes / 2 } else { max_bytes }
+    }
+
+    /// Whether the held batches take half of their budget.
+    pub(super) fn is_half_full_of_held(&self) -> bool {
+        self.held_bytes() > self.max_held_bytes() / 2
     }
 
     /// Appends the batches that the ordering stage of a room has released.

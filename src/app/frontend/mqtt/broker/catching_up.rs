@@ -18,7 +18,7 @@ use crate::{
     },
     base::model::{Pattern, cursor::Mark, leaf},
     engine::api::{
-        WholeEnvelope,
+        Audience, WholeEnvelope,
         log_page::{LogPage, LogRequest},
     },
 };
@@ -114,6 +114,11 @@ impl Broker {
         {
             self.on_following(Mark { log, offset: 0 });
         }
+        let handle = |broker: &mut Self| {
+            broker.audience = envelope.audience;
+            handle(broker);
+            broker.audience = Audience::All;
+        };
         let offsets = &envelope.offsets;
         if offsets.is_empty() {
             return handle(self);

@@ -9,7 +9,7 @@ use crate::{
         Data,
         cursor::{Cursor, Step},
     },
-    engine::api::WholeEnvelope,
+    engine::api::{Audience, WholeEnvelope},
     net::transport::limits::CLOCK_FLOOR,
 };
 
@@ -51,6 +51,7 @@ pub(super) fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_e
         is_earlier,
         is_outdated: false,
         overtaken: Vec::new(),
+        audience: Audience::All,
     });
 }
 
@@ -261,6 +262,7 @@ fn an_overtaken_message_is_a_loss_unless_all_late_messages_are_wanted() {
             is_earlier: false,
             is_outdated: false,
             overtaken: if is_overtaken { vec![0] } else { Vec::new() },
+            audience: Audience::All,
         };
         broker.on_late_envelope(&envelope, is_wanted);
         assert_eq!(broker.losses.count(Loss::Late), usize::from(is_lost));
@@ -290,6 +292,7 @@ fn an_overtaken_message_that_this_node_has_published_without_mqtt_is_a_loss_too(
         is_earlier: true,
         is_outdated: false,
         overtaken: vec![0],
+        audience: Audience::All,
     };
     broker.on_late_envelope(&envelope, false);
     assert_eq!((broker.losses.count(Loss::Late), talk(broker, client, &[])), (1, Ok(vec![])));
@@ -310,6 +313,7 @@ fn a_retained_value_whose_winner_has_had_its_turn_is_withheld() {
         is_earlier: false,
         is_outdated: true,
         overtaken: Vec::new(),
+        audience: Audience::All,
     });
     assert_eq!(talk(broker, client, &[]), numbers(&[1]));
 }

@@ -3,11 +3,14 @@
 //!
 //! Each side lists the numbers that it has of each run, and the other answers with the ranges that it lacks.
 
-use std::io;
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use futures::{AsyncRead, AsyncWrite};
 
-use super::{Ended, LentKeys, read_with_timeout, write};
+use super::{Ended, LentKeys, read, read_with_timeout, write};
 use crate::{
     base::{
         model::{MessageId, dating::Steady},
@@ -31,6 +34,16 @@ use crate::{
 /// is not lost if the exchange fails later.
 const MESSAGES_STEP_BYTES: usize = 32 * 1024;
 
+/// Bytes of the first and of the smallest burst of a paced exchange: [`limits::BURST_TIME`] at 64 kbit/s.
+const MIN_BURST_BYTES: usize = 8 * 1024;
+
+/// Maximum factor from one burst to the next. A shaper lets the first bytes pass at once, so a quick burst
+/// proves little.
+const BURST_GROWTH: f64 = 4.0;
+
+/// Maximum number of steps with messages. All but the last end a burst, or have [`MESSAGES_STEP_BYTES`].
+const MAX_MESSAGES_STEPS: usize = 2 * HISTORY_SYNC_BYTES / MIN_BURST_BYTES;
+
 const _: () = assert!(HISTORY_SYNC_BYTES / MESSAGES_STEP_BYTES < limits::HISTORY_STEPS);
 
 /// In a step with messages, the field `handled` is no count, but says what follows. This value means that
@@ -38,6 +51,9 @@ const _: () = assert!(HISTORY_SYNC_BYTES / MESSAGES_STEP_BYTES < limits::HISTORY
 const ANOTHER_STEP: u32 = 1;
 /// The value of `handled` in the last step with messages if more messages are left for the next exchange.
 const ANOTHER_EXCHANGE: u32 = 2;
+
+/// The value of `handled` if another step with messages follows once this one is acknowledged.
+const ANOTHER_BURST: u32 = 3;
 
 /// The value of `handled` in the last step with messages if all wanted messages were sent.
 const NO_MORE_MESSAGES: u32 = 0;
@@ -61,6 +77,8 @@ pub(crate) struct ByNumbers {
     pub(crate) began: Steady,
     /// When this node wrote the first of its own readings that the peer has asked for.
     pub(crate) first_own_reading: Option<Steady>,
+    /// The peer's encoded runs, if this node has asked only for news.
+    pub(crate) runs: Vec<u8>,
 }
 
 /// Exchanges runs, wants and messages. `request` is the peer's, and `window` is the initiator's. Returns the
@@ -86,13 +104,19 @@ pub(super) async fn compare(
     } else {
         DataResponse::default()
     };
+    let began = Instant::now();
     let peer_runs = trade_ranges(stream, own_runs.bytes).await?;
     // The checkpoint after the peer's runs, and whether more runs follow. `None` if the peer has offered
     // none.
     let peer_header = numbers::decode_runs_header(&mut &peer_runs[..]);
+    if link.news.is_some() {
+        outcome.runs.clone_from(&peer_runs);
+    }
     let own_wants = link.get(room, peer, Need::Wants(peer_runs)).await?;
     outcome.lost = own_wants.found.lost;
     let peer_wants = trade_ranges(stream, own_wants.bytes).await?;
+    // A burst is acknowledged after a round trip, which is about as long as the runs and wants have taken.
+    let burst_time = ended.window.is_paced.then(|| limits::BURST_TIME + began.elapsed());
     // The initiator's messages have a fixed limit. The window limits the responder's.
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }
@@ -104,7 +128,7 @@ pub(super) async fn compare(
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
         if is_sending {
-            send(stream, &messages).await?;
+            send(stream, &messages, burst_time).await?;
             continue;
         }
         let max_bytes = max_bytes(!is_initiator);
@@ -134,19 +158,31 @@ async fn trade_ranges(
 }
 
 /// Sends the wanted messages, in as many steps as they need.
-async fn send(stream: &mut (impl AsyncWrite + Unpin), messages: &DataResponse) -> io::Result<()> {
+///
+/// With `burst_time`, they are sent in bursts that are acknowledged after about that time. Otherwise they
+/// would fill the buffers of a slow link, where new messages would wait behind them.
+async fn send(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    messages: &DataResponse,
+    burst_time: Option<Duration>,
+) -> io::Result<()> {
+    let mut burst_bytes = if burst_time.is_some() { MIN_BURST_BYTES } else { usize::MAX };
+    let mut burst_began = Instant::now();
+    let mut sent_bytes = 0;
     let mut entries = messages.found.entries.iter();
     let mut keys = messages.keys.clone();
     loop {
         let mut step = Step { keys: std::mem::take(&mut keys), ..Step::default() };
-        while step.envelopes.len() < MESSAGES_STEP_BYTES
+        while step.envelopes.len() < MESSAGES_STEP_BYTES.min(burst_bytes - sent_bytes)
             && let Some(entry) = entries.next()
         {
             sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());
             write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, messages.now)]);
         }
+        sent_bytes += step.envelopes.len();
+        let is_burst_over = sent_bytes >= burst_bytes;
         step.handled = if entries.len() > 0 {
-            ANOTHER_STEP
+            if is_burst_over { ANOTHER_BURST } else { ANOTHER_STEP }
         } else if messages.found.continues_at.is_some() {
             ANOTHER_EXCHANGE
         } else {
@@ -156,19 +192,26 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), messages: &DataResponse) -
         if entries.len() == 0 {
             return Ok(());
         }
+        if is_burst_over && let Some(burst_time) = burst_time {
+            read::<Step>(stream).await?;
+            let factor = burst_time.div_duration_f64(burst_began.elapsed()).min(BURST_GROWTH);
+            burst_bytes = MIN_BURST_BYTES.max((sent_bytes as f64 * factor) as usize);
+            burst_began = Instant::now();
+            sent_bytes = 0;
+        }
     }
 }
 
 /// Receives up to `bytes_left` bytes of messages. Returns whether the peer has left some for the next
 /// exchange.
 async fn receive(
-    stream: &mut (impl AsyncRead + Unpin),
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     mut bytes_left: usize,
     envelopes: &mut Vec<Vec<u8>>,
     datings: &mut Vec<u64>,
     lent_keys: &mut LentKeys,
 ) -> io::Result<bool> {
-    for _ in 0..limits::HISTORY_STEPS {
+    for _ in 0..MAX_MESSAGES_STEPS {
         let mut step: Step = read_with_timeout(stream).await?;
         lent_keys.take_from(&mut step);
         let mut ages = &step.ranges[..];
@@ -177,8 +220,10 @@ async fn receive(
             datings.extend(varints::<1>(&mut ages).ok_or(Violation("half a message"))?);
             envelopes.push(envelope);
         }
-        if step.handled != ANOTHER_STEP {
-            return Ok(step.handled == ANOTHER_EXCHANGE);
+        match step.handled {
+            ANOTHER_STEP => {}
+            ANOTHER_BURST => write(stream, Step::default()).await?,
+            handled => return Ok(handled == ANOTHER_EXCHANGE),
         }
     }
     Err(Violation("it sends too much").into())

@@ -56,13 +56,14 @@ impl History {
         // is `2 * serial + 1` for the current value, and one less for a value that has lost against it.
         let next_serial = u64::from(self.serial_wraps) << 32 | u64::from(self.serial);
         let Some(current) = self.retained_value(room, subject) else {
-            return Standing { rank: 2 * next_serial, winner_offset: None };
+            return Standing { rank: 2 * next_serial, ..Standing::default() };
         };
         let serial = next_serial - u64::from(self.serial.wrapping_sub(current.serial));
         // Readers never get an entry without data, so no value counts as having lost against such an entry.
         let has_lost = current.id != *id && (current.data.is_some() || current.is_shed());
         let winner_offset = if has_lost { current.offset.map(|(offset, _)| offset) } else { None };
-        Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
+        let winner = if has_lost { (current.author(), current.place) } else { Default::default() };
+        Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset, winner }
     }
 
     /// Stores the entry as the retained value of its subject if it [wins](rivals) against the current one.

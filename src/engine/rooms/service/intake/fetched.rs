@@ -116,7 +116,8 @@ impl Fetched {
             has_news: false,
             has_gap: false,
             datings: sorted.iter().map(|(.., dating)| *dating).collect(),
-            exchange_duration: millis(clocks.now() - ended.began),
+            // A slow clock of an author must not date news before the reader that waits for them.
+            exchange_duration: if ended.news.is_some() { 0 } else { millis(clocks.now() - ended.began) },
             author_rates: AuthorRates::default(),
             is_spreading: sorted.first().is_some_and(|(time, ..)| *time >= recent),
             previewed_count: 0,

@@ -9,7 +9,7 @@ use crate::{
     base::model::Room,
     engine::{
         api::{
-            WholeEnvelope,
+            Audience, WholeEnvelope,
             internal::Responder,
             log_page::{LogPage, LogRequest},
         },
@@ -84,6 +84,7 @@ fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeE
         is_earlier: batch.is_earlier(),
         is_outdated: batch.is_outdated(offset),
         overtaken: Vec::new(),
+        audience: Audience::All,
         message: *batch.message?,
     })
 }

@@ -14,12 +14,12 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use libp2p::PeerId;
 
-use super::Recovery;
+use super::{Recovery, news::narrow_to_news};
 use crate::{
     base::{
         features,
         model::{
-            Room,
+            Room, Timestamp,
             cursor::author_of,
             dating::{Dating, Steady, millis},
         },
@@ -30,7 +30,7 @@ use crate::{
         rooms::{
             history::{
                 ledger::{Checkpoint, undelivered::Undelivered},
-                link::{DataRequest, DataResponse, Link, Need},
+                link::{DataRequest, DataResponse, Link, Need, News},
                 numbers::{self, Interest},
                 query::{Found, Query, Want},
                 window::Window,
@@ -71,6 +71,7 @@ impl Recovery {
             has_compared_by_numbers: checkpoint.is_some(),
             began: shared.clocks.steady(),
             max_window_bytes: max_bytes,
+            news: None,
         }
     }
 }
@@ -140,7 +141,7 @@ fn include_undelivered(query: &mut Query, undelivered: &Undelivered, lacked_from
 /// Answers an errand. `found` is the result of its query, if it needed one. `checkpoint` is the ledger's
 /// checkpoint at the time of that query.
 fn supply(
-    DataRequest { room, peer, need, answer, .. }: DataRequest,
+    DataRequest { room, peer, need, news, answer, .. }: DataRequest,
     found: Option<Found>,
     checkpoint: Checkpoint,
     shared: &mut Shared,
@@ -155,12 +156,14 @@ fn supply(
             response.found.runs = Vec::new();
         }
         Need::Wants(runs) => {
+            // A request for news does not reach back to the lost messages.
             if let Some(found) = found
+                && news.is_none()
                 && shared.log.wants_lost_messages(&room)
             {
                 response.found.lost = found.lost;
             }
-            response.bytes = wants(&room, &peer, &runs, &response.found.lost, shared).unwrap_or_default();
+            response.bytes = wants(&room, &peer, &runs, &response.found.lost, news, shared).unwrap_or_default();
         }
         Need::Messages(_, bytes) => {
             response.found = found.unwrap_or_default();
@@ -221,11 +224,12 @@ fn respond(room: &Room, mut response: DataResponse, answer: oneshot::Sender<Data
 
 /// Encodes which messages this node wants of the `runs` that a neighbour has listed. `lost` are the
 /// messages of those runs that the disk has lost.
-fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], shared: &Shared) -> Option<Vec<u8>> {
+fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], news: Option<News>, shared: &Shared) -> Option<Vec<u8>> {
     let order = &shared.log.logged(room)?.order;
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
-    let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
+    let budget = if news.is_some() { u64::MAX } else { shared.log.budget(room) };
+    let mut wants = numbers::wants(&numbers::decode_runs(runs, now), budget, &|run| {
         // The ordering stage knows from which number on its readers need the run, which it judges by the
         // run's first message.
         let began = Dating { at: run.began, is_exact: true, is_shown_time_trusted: false };
@@ -237,6 +241,11 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], shared: &Shared
             since,
         }
     });
+    let mut after = order.ledger.checkpoint(peer).unwrap_or_default().after;
+    if let Some(news) = news {
+        after = Timestamp::default();
+        narrow_to_news(&mut wants, news, order, now);
+    }
     // Messages of runs that the ledger may have forgotten are not requested, since they could be delivered
     // twice.
     for want in &mut wants {
@@ -249,7 +258,7 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], shared: &Shared
     if features::HISTORY.is_built {
         numbers::add_lost(&mut wants, lost);
     }
-    Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
+    Some(numbers::encode_wants(&wants, after, now))
 }
 
 /// Returns the time from which on this node wants messages. Even a node that only visits the room, and wants

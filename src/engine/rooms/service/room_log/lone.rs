@@ -119,7 +119,7 @@ impl RoomLog {
             && (self.overrules(room, own, clocks) || is_superseded())
         {
             // Report the batch as having lost: it has the lowest rank, and its winner is at the log's start.
-            return Standing { rank: 0, winner_offset: Some(0) };
+            return Standing { rank: 0, winner_offset: Some(0), ..Standing::default() };
         }
         history.standing(room, subject, &id)
     }

@@ -202,21 +202,28 @@ impl RoomLog {
         let time = clocks.time();
         let steady = clocks.steady();
         let keep_ms = millis(self.keep().age);
-        let Order { ledger, listening, .. } = &mut self.rooms.get_mut(room)?.order;
+        let order = &mut self.rooms.get_mut(room)?.order;
+        let ledger = &order.ledger;
         let present = Present { mark: Mark { log: ledger.id, offset: ledger.counts.length }, time, steady };
         let mut start_point = StartPoint::new(start, present, &|id| Some(ledger.counts_of(id)?.length));
         if start_point.is_from_now {
             // The reader wants no earlier messages, so its cursor starts behind the messages of each run that
-            // is under way.
+            // is under way. If the node may lack some of those, only their ages can tell where the reader begins.
             for run in ledger.runs() {
                 let is_under_way = run.end == End::Open && run.next_number > 0;
-                if is_under_way && run.last_written_at >= listening.start {
+                if is_under_way && run.last_written_at >= order.listening.start {
                     let (author, _) = run.id();
-                    start_point.cursor.advance(Position::new(author, run.time, run.place()), time);
+                    let position = Position::new(author, run.time, run.place());
+                    if order.is_current(&run.author) {
+                        start_point.cursor.advance(position, time);
+                    } else {
+                        start_point.cursor.set_floor(position);
+                    }
                 }
             }
             return Some((start_point, false));
         }
+        let listening = &mut order.listening;
         listening.add_reader(start_point.clone());
         // A cursor from before this node began gets the messages that other members have kept, however old
         // they are.

@@ -1,0 +1,80 @@
+//! Gives a follower held messages [ahead of the log](crate::engine::api::overtaking). Its position in their
+//! run then lies beyond the log, and its mark does not move. So it skips those messages when the log appends
+//! them, also after it has resumed.
+
+use std::sync::Arc;
+
+use super::Feed;
+use crate::{
+    base::model::{
+        Timestamp,
+        batch::{Batch, Origin},
+        cursor::{Author, author_of},
+    },
+    engine::api::{
+        delivery::Delivery,
+        overtaking::{HeldMessages, Readable, Standpoint},
+        queue::Queue,
+        start_point::MessageInfo,
+        unpacking::event_of,
+    },
+};
+
+impl Feed {
+    /// Returns the held messages that the follower may get.
+    pub(crate) fn readable<'a>(&self, held: &HeldMessages<'a>) -> Readable<'a> {
+        let Some(start_point) = self.start_point() else { return Readable::default() };
+        held.readable_by(&Standpoint {
+            next_number_in: &|author, run| self.next_number_in_begun(author, run),
+            wants: &|batch| self.wants(&MessageInfo::of(batch, None)),
+            beginning: start_point.beginning_from_now(),
+            lacks_since: start_point.lacks_since(),
+        })
+    }
+
+    /// Returns the number of the reader's next message in a run, if it has begun to read that run.
+    pub(super) fn next_number_in_begun(&self, author: Author, run: u64) -> Option<u32> {
+        let read = self.cursor.position(author, run)?;
+        (run != 0 && read.time > Timestamp::default()).then_some(read.next.number)
+    }
+
+    /// Queues a batch that [`Self::readable`] has returned.
+    pub(crate) fn push_ahead(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+        let first = delivery.end().before(delivery.batch().messages);
+        if !self.has_begun_run(first) {
+            self.enter_run(first);
+            self.leave_out(first, delivery.now);
+        }
+        self.cursor.pin((first.author, first.next.run));
+        self.queue_batch(delivery, queue);
+    }
+
+    /// Keeps the runs of the past from evicting the positions that lie beyond the log.
+    pub(crate) fn pin_positions_ahead(&mut self, held: &HeldMessages<'_>) {
+        let author = author_of(&held.author);
+        for stretch in &held.stretches {
+            if self.next_number_in_begun(author, stretch.first.run) > Some(stretch.appended_number) {
+                self.cursor.pin((author, stretch.first.run));
+            }
+        }
+    }
+
+    /// Queues a current retained message that the follower has overtaken, if it wants retained messages. Its
+    /// walk leaves out a message that was appended as new.
+    pub(super) fn queue_overtaken_value(&self, batch: &Batch, queue: &mut Queue) {
+        let Some(follower) = self.follower.as_ref().filter(|follower| follower.walk.is_some()) else {
+            return;
+        };
+        let is_overtaken = follower.start_point.beginning_from_now() > Some(batch.written.at);
+        if is_overtaken
+            && batch.origin == Origin::Recovered
+            && batch.is_current_value()
+            && let Some(message) = &batch.message
+        {
+            let event = event_of(message, Origin::Earlier);
+            if self.filter().is_none_or(|filter| filter.accepts(&event)) {
+                queue.push_at(Arc::new(event), None);
+            }
+        }
+    }
+}
