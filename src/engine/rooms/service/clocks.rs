@@ -122,6 +122,15 @@ impl Clocks {
         dating
     }
 
+    /// Like [`Self::date_by_age`], for a message that a reader waits for. Its age has probably travelled for
+    /// at least `travel_ms`. The later of that estimate and the shown time counts, so that neither a slow
+    /// neighbour nor a slow clock alone can date the message before that reader began.
+    pub(super) fn date_news(&self, dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
+        let estimate = self.steady_at(shown_ms).max(dating.at - travel_ms);
+        let dating = self.date_by_age(dating, shown_ms, 0);
+        Dating { at: dating.at.min(estimate), ..dating }
+    }
+
     /// Returns the age of a retained message by the time of day, if a restart has hidden some of its age, and
     /// otherwise zero. The clock need not be confirmed, since a broker may be alone, and decides at its start
     /// what has expired. A clock that has jumped while the node ran shows nothing.

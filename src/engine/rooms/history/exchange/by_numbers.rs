@@ -79,6 +79,8 @@ pub(crate) struct ByNumbers {
     pub(crate) first_own_reading: Option<Steady>,
     /// The peer's encoded runs, if this node has asked only for news.
     pub(crate) runs: Vec<u8>,
+    /// For news, the time by which the peer should have measured the ages of its messages.
+    pub(crate) answered_by: Option<Steady>,
 }
 
 /// Exchanges runs, wants and messages. `request` is the peer's, and `window` is the initiator's. Returns the
@@ -114,9 +116,12 @@ pub(super) async fn compare(
     }
     let own_wants = link.get(room, peer, Need::Wants(peer_runs)).await?;
     outcome.lost = own_wants.found.lost;
+    outcome.answered_by = link.news.map(|news| own_wants.now + news.answer_time(own_wants.now));
     let peer_wants = trade_ranges(stream, own_wants.bytes).await?;
-    // A burst is acknowledged after a round trip, which is about as long as the runs and wants have taken.
-    let burst_time = ended.window.is_paced.then(|| limits::BURST_TIME + began.elapsed());
+    // A burst is acknowledged after a round trip, which is about as long as the runs and wants have taken. A
+    // much longer one is due to full buffers, which larger bursts would make worse.
+    let burst_time = (2 * began.elapsed()).clamp(limits::BURST_TIME, 2 * limits::BURST_TIME);
+    let burst_time = ended.window.is_paced.then_some(burst_time);
     // The initiator's messages have a fixed limit. The window limits the responder's.
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }

@@ -83,7 +83,7 @@ pub(crate) struct Fetched {
     author_rates: AuthorRates,
     /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
-    /// How long the exchange has taken, in milliseconds.
+    /// How long the exchange has taken, in milliseconds. For news, only the time since their ages were measured.
     exchange_duration: Steady,
     /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
@@ -116,8 +116,10 @@ impl Fetched {
             has_news: false,
             has_gap: false,
             datings: sorted.iter().map(|(.., dating)| *dating).collect(),
-            // A slow clock of an author must not date news before the reader that waits for them.
-            exchange_duration: if ended.news.is_some() { 0 } else { millis(clocks.now() - ended.began) },
+            exchange_duration: match ended.by_numbers.as_ref().and_then(|outcome| outcome.answered_by) {
+                Some(answered_by) => (clocks.steady() - answered_by).max(0),
+                None => millis(clocks.now() - ended.began),
+            },
             author_rates: AuthorRates::default(),
             is_spreading: sorted.first().is_some_and(|(time, ..)| *time >= recent),
             previewed_count: 0,
@@ -185,7 +187,7 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Fetched {
-            ended: Ended { peer, room, began, envelopes, window, .. },
+            ended: Ended { peer, room, began, envelopes, window, news, .. },
             author_rates,
             validated_count,
             datings,
@@ -222,6 +224,7 @@ impl Intake {
         let mut entry = Entry::of(&envelope, id, data);
         let shown_ms = entry.shown_ms();
         entry.said = match reported_dating {
+            Some(dating) if news.is_some() => shared.clocks.date_news(dating, shown_ms, *exchange_duration),
             Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *exchange_duration),
             None => shared.clocks.date_by_time(shown_ms),
         };

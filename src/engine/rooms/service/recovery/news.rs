@@ -125,8 +125,8 @@ impl Recovery {
 
 /// Narrows `wants` to the news, and to the message before each stretch at which a reader may wait.
 pub(super) fn narrow_to_news(wants: &mut Vec<Want>, news: News, order: &Order, now: Steady) {
-    // The wants travel for less time than the exchange has taken so far.
-    let since = news.since - (now - news.asked_at);
+    // Once for the way of the wants, and once so that the first message is still dated before the news.
+    let since = news.since - 2 * news.answer_time(now);
     for want in wants.iter_mut() {
         want.since = since;
     }
