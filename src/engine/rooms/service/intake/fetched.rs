@@ -212,11 +212,10 @@ impl Intake {
         }
         let author = &envelope.author;
         accept_carried(&envelope, shared, cx);
-        let time = envelope.time;
         let is_within_rate = *author == shared.membership.local()
             || shared.membership.moderation().admit_fetched(
                 author,
-                (time, envelope.body.messages()),
+                (envelope.time, envelope.body.messages()),
                 author_rates,
                 *began,
             );
