@@ -149,7 +149,13 @@ impl<'a> Delivery<'a> {
         self.push_envelope_to(queue.lead.audience_of(self.batch()), position, overtaken, queue);
     }
 
-    pub(super) fn push_envelope_to(&self, audience: Audience, position: Option<Step>, overtaken: Vec<usize>, queue: &mut Queue) {
+    pub(super) fn push_envelope_to(
+        &self,
+        audience: Audience,
+        position: Option<Step>,
+        overtaken: Vec<usize>,
+        queue: &mut Queue,
+    ) {
         let batch = self.batch();
         let Some(message) = self.message().cloned() else { return };
         let envelope = WholeEnvelope {

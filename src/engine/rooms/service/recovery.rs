@@ -3,8 +3,8 @@
 //! `Order`, which holds received messages until their authors' earlier messages have arrived. `Rooms` polls
 //! it.
 
-mod overdue;
 mod news;
+mod overdue;
 mod supply;
 
 use std::{

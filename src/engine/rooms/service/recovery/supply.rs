@@ -163,7 +163,8 @@ fn supply(
             {
                 response.found.lost = found.lost;
             }
-            response.bytes = wants(&room, &peer, &runs, &response.found.lost, news, shared).unwrap_or_default();
+            response.bytes =
+                wants(&room, &peer, &runs, &response.found.lost, news, shared).unwrap_or_default();
         }
         Need::Messages(_, bytes) => {
             response.found = found.unwrap_or_default();
@@ -224,7 +225,14 @@ fn respond(room: &Room, mut response: DataResponse, answer: oneshot::Sender<Data
 
 /// Encodes which messages this node wants of the `runs` that a neighbour has listed. `lost` are the
 /// messages of those runs that the disk has lost.
-fn wants(room: &Room, peer: &PeerId, runs: &[u8], lost: &[Want], news: Option<News>, shared: &Shared) -> Option<Vec<u8>> {
+fn wants(
+    room: &Room,
+    peer: &PeerId,
+    runs: &[u8],
+    lost: &[Want],
+    news: Option<News>,
+    shared: &Shared,
+) -> Option<Vec<u8>> {
     let order = &shared.log.logged(room)?.order;
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
