@@ -58,15 +58,17 @@ pub(crate) fn spawn(
 }
 
 /// The operations of a job's init, which has a single thread while it calls them.
-pub(crate) const INIT_CALLS: InitCalls = InitCalls { fork_into, start: start_job };
+pub(crate) const INIT_CALLS: InitCalls = InitCalls { unshare, fork, start: start_job };
 
-fn fork_into(namespaces: UnshareFlags) -> io::Result<Option<Pid>> {
+fn unshare(namespaces: UnshareFlags) -> io::Result<()> {
+    // SAFETY: the process has no other thread, which could use its files.
+    Ok(unsafe { thread::unshare_unsafe(namespaces) }?)
+}
+
+fn fork() -> io::Result<Option<Pid>> {
     close_descriptors_at_exec()?;
-    // SAFETY: the process has no other thread, which could use its files or hold a lock in the child.
-    let child = unsafe {
-        thread::unshare_unsafe(namespaces)?;
-        libc::fork()
-    };
+    // SAFETY: the process has no other thread, which could hold a lock in the child.
+    let child = unsafe { libc::fork() };
     match child {
         ..0 => Err(io::Error::last_os_error()),
         0 => leave_session_keyring().map(|()| None),

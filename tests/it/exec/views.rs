@@ -1,5 +1,7 @@
 //! What a confined job sees of a whole board, whose files the tests change at will.
 
+mod changes;
+
 use std::{
     fs::{self, File},
     io::{BufRead, BufReader, Write},
@@ -301,7 +303,8 @@ fn a_job_uses_a_serial_line_and_sysfs_but_neither_a_disk_nor_a_login() {
     let dev = board.start(&[], &[]);
     let script = format!(
         "true 2>/dev/null <{login_path} && echo login; test -b /dev/card && echo disk
-        cat /sys/class/mem/null/dev; read line; exec 3<>/dev/ttyUSB0; echo AT >&3; head -1 <&3"
+        cat /sys/class/mem/null/dev; read line; until test -e /dev/ttyUSB0; do sleep 0.01; done
+        exec 3<>/dev/ttyUSB0; echo AT >&3; head -1 <&3"
     );
     let mut job = dev.start_job(&[], &script);
     assert_eq!(job.next_line().as_deref(), Some("1:3"));
@@ -379,8 +382,8 @@ fn the_owner_shares_a_folder_by_the_option_that_a_failed_job_names() {
         let sharing = shared.map(|path| ["--share-with-jobs", path]).concat();
         let dev = board.start(&["--state-dir", "/media/stick/state"], &sharing);
         let script = "cat /images/file /opt/licence/file; echo result >/images/new
-            ls -A /media/stick /media/stick/state; touch /media/stick/new 2>/dev/null || echo read-only";
-        let expected = "found\nfound\n/media/stick:\nstate\n\n/media/stick/state:\nread-only\n";
+            ls -A /media/stick; touch /media/stick/new 2>/dev/null || echo read-only";
+        let expected = "found\nfound\nread-only\n";
         assert_prints(&dev.job(&[], script), expected);
         assert_eq!(fs::read_to_string(board.path("/srv/images/new")).expect("a file"), "result\n");
         assert_fails(

@@ -8,17 +8,21 @@
 //! 2. `download` receives those that the `cache` lacks.
 //! 3. `folder` copies them into the job's folder, in the `workspace`.
 //! 4. `layout` lists what it sees of the board, without the entries that a `survey` finds and `privacy` rules out.
-//! 5. `launch` and `streams` prepare the start, and `init` starts the program, in the job's own `view` of the files.
+//!    The folders in which such entries can appear are replaced by a `mirror`.
+//! 5. `launch` and `streams` prepare the start, and `init` starts the program, in the job's own `view` of the files
+//!    and the `devices`.
 //! 6. `supervision` passes input and signals and watches the disk's `space`, and `report` returns outputs and results.
 //! 7. `processes` kills what is left.
 
 mod account;
 mod cache;
+mod devices;
 mod download;
 mod folder;
 mod init;
 mod launch;
 mod layout;
+mod mirror;
 mod mounts;
 mod plan;
 mod privacy;
@@ -43,7 +47,10 @@ use std::{
 };
 
 use prost::Message;
-use rustix::process::Signal;
+use rustix::{
+    fs::inotify::{self, CreateFlags},
+    process::Signal,
+};
 use smol::future::block_on;
 
 pub use self::init::{INIT_ARGUMENT, InitCalls, run_init};
@@ -56,7 +63,6 @@ use self::{
     report::{Report, Reporter},
     space::{HistoryLock, Reserve},
     streams::Streams,
-    survey::Survey,
     workspace::Workspace,
 };
 use super::{
@@ -108,7 +114,8 @@ struct Runner {
     /// `None` until the directory could be opened. Each job tries again, and its caller learns of a failure.
     workspace: Option<Workspace>,
     is_subreaper: bool,
-    survey: Survey,
+    /// Each job's init watches the devices with it. Closing one would delay each job by milliseconds.
+    inotify: Option<OwnedFd>,
 }
 
 /// A job whose program is running.
@@ -170,7 +177,8 @@ impl Runner {
         on_thread::start_reactor().map_err(setup_error)?;
         clean_up_at_signal().map_err(setup_error)?;
         let is_subreaper = processes::adopt_orphans();
-        Ok(Runner { dir, cache_bytes, account, workspace: None, is_subreaper, survey: Survey::default() })
+        let inotify = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
+        Ok(Runner { dir, cache_bytes, account, workspace: None, is_subreaper, inotify })
     }
 
     /// Runs jobs until the connection to the node closes.
@@ -283,20 +291,14 @@ impl Runner {
             None
         } else {
             let short_device = history_lock.as_ref().and_then(HistoryLock::short_device);
-            Some(Layout::new(
-                settings,
-                &self.dir,
-                short_device,
-                &Visitor::new(account.as_ref()),
-                &mut self.survey,
-            )?)
+            Some(Layout::new(settings, workspace, short_device, &Visitor::new(account.as_ref()))?)
         };
         let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), layout);
         let reserve = history_lock.as_ref().map(HistoryLock::reserve);
         let (streams, program_streams) = streams::open(&job, account.as_ref())?;
         let init = {
             let _not_stopping = NOT_STOPPING.lock();
-            Init::spawn(dir.path(), program_streams)?
+            Init::spawn(dir.path(), program_streams, self.inotify.as_ref())?
         };
         init.launch(&launch).inspect_err(|_| self.kill_job(&init, dir.path()))?;
         let owner = account.map(|account| account.user);
@@ -335,9 +337,12 @@ impl Runner {
         }
     }
 
-    fn drop_spares(&self) {
-        if let Some(workspace) = &self.workspace {
+    fn drop_spares(&mut self) {
+        if let Some(workspace) = &mut self.workspace {
             workspace.drop_spares();
+            if workspace.survey.is_outdated() {
+                workspace.mirror.clear();
+            }
         }
     }
 }

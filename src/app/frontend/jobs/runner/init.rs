@@ -11,7 +11,8 @@
 //! ```
 //!
 //! If the socket closes, the runner is dead, and init kills the job. In a confined job, init is the first process of
-//! a PID namespace, so the kernel kills the job even if init is killed too.
+//! a PID namespace, so the kernel kills the job even if init is killed too. Its parent stays outside, and passes on
+//! the devices that are plugged in.
 
 use std::{
     env,
@@ -32,8 +33,11 @@ use rustix::{
     process::{self, DumpableBehavior, Gid, Pid, Signal, Uid, WaitOptions},
     thread::{self, CapabilitySet, CapabilitySets, UnshareFlags},
 };
+use socket2::Socket;
 
-use super::{Account, layout::Layout, processes, streams::ProgramStreams, view};
+use super::{
+    Account, devices::Devices, layout::Layout, privacy::Visitor, processes, streams::ProgramStreams, view,
+};
 use crate::{
     app::frontend::{
         jobs::{
@@ -55,9 +59,11 @@ const REMEDIES: &str = "its owner can allow user namespaces, run 'warren runner 
 
 /// The operations that need unsafe code. The binary supplies them.
 pub struct InitCalls {
-    /// Enters new namespaces and forks. Returns the child's ID in the parent, and `None` in the child. The child's
-    /// programs inherit neither the session keyring nor any descriptor but the standard ones.
-    pub fork_into: fn(UnshareFlags) -> io::Result<Option<Pid>>,
+    /// Enters new namespaces.
+    pub unshare: fn(UnshareFlags) -> io::Result<()>,
+    /// Forks. Returns the child's ID in the parent, and `None` in the child. The child's programs inherit neither the
+    /// session keyring nor any descriptor but the standard ones.
+    pub fork: fn() -> io::Result<Option<Pid>>,
     /// Starts a program in a session of its own. The flag makes its output the session's terminal.
     pub start: fn(Command, bool) -> io::Result<Pid>,
 }
@@ -99,11 +105,13 @@ pub(super) struct Init {
 }
 
 impl Init {
-    /// Starts an init in a job's folder.
-    pub(super) fn spawn(dir: &Path, streams: ProgramStreams) -> io::Result<Self> {
+    /// Starts an init in a job's folder. With `inotify`, it watches the devices.
+    pub(super) fn spawn(dir: &Path, streams: ProgramStreams, inotify: Option<&OwnedFd>) -> io::Result<Self> {
         let ProgramStreams { input, output, errors } = streams;
         let (socket, theirs) = UnixStream::pair()?;
-        passing::pass(socket.as_fd(), b"\n", &[input.into()])?;
+        let mut files = vec![Socket::from(input)];
+        files.extend(inotify.map(OwnedFd::try_clone).transpose()?.map(Socket::from));
+        passing::pass(socket.as_fd(), b"\n", &files)?;
         let mut command = Command::new(own_program());
         command.arg(INIT_ARGUMENT).env_clear().current_dir(dir).process_group(0);
         let child = command.stdin(OwnedFd::from(theirs)).stdout(output).stderr(errors).spawn()?;
@@ -139,14 +147,20 @@ fn serve(calls: &InitCalls) -> io::Result<()> {
     let runner = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut passed = Vec::new();
     passing::take(runner.as_fd(), &mut [0], &mut passed)?;
-    let input = OwnedFd::from(passed.pop().ok_or(io::ErrorKind::InvalidInput)?);
+    let mut passed = passed.into_iter().map(OwnedFd::from);
+    let input = passed.next().ok_or(io::ErrorKind::InvalidInput)?;
     let launch: Launch = receive(&runner)?;
     let fail = |why| send(&runner, &Start { failure: Some(why) });
+    // The pipe closes when the real init ends.
+    let (ended, running) = io::pipe()?;
     if let Some(layout) = &launch.layout {
-        match confine(layout, calls) {
+        let visitor = Visitor::new(launch.account.as_ref());
+        match confine(layout, &visitor, passed.next(), calls) {
             Ok(None) => {}
-            Ok(Some(init)) => {
+            Ok(Some((init, devices))) => {
                 drop(input);
+                drop(running);
+                devices.follow_until(ended);
                 return Ok(process::waitpid(Some(init), WaitOptions::empty()).map(drop)?);
             }
             Err(e) => {
@@ -165,22 +179,32 @@ fn serve(calls: &InitCalls) -> io::Result<()> {
     send(&runner, &exit?)
 }
 
-/// Forks the real init, in new namespaces and in the job's view of the files. The parent gets the child's ID.
-fn confine(layout: &Layout, calls: &InitCalls) -> io::Result<Option<Pid>> {
+/// Forks the real init, in new namespaces and in the job's view of the files. The parent gets the child's ID, and the
+/// devices to follow.
+fn confine<'a>(
+    layout: &'a Layout,
+    visitor: &'a Visitor,
+    inotify: Option<OwnedFd>,
+    calls: &InitCalls,
+) -> io::Result<Option<(Pid, Devices<'a>)>> {
     let user = process::geteuid();
     let group = process::getegid();
     let mut namespaces = UnshareFlags::NEWNS | UnshareFlags::NEWPID | UnshareFlags::NEWIPC;
     namespaces.set(UnshareFlags::NEWUSER, !user.is_root());
-    if let Some(init) = (calls.fork_into)(namespaces)? {
-        return Ok(Some(init));
-    }
+    (calls.unshare)(namespaces)?;
     if !user.is_root() {
         // The job keeps the user's IDs, and its groups still give access to devices.
         fs::write("/proc/self/setgroups", "deny")?;
         fs::write("/proc/self/uid_map", format!("{0} {0} 1", user.as_raw()))?;
         fs::write("/proc/self/gid_map", format!("{0} {0} 1", group.as_raw()))?;
     }
-    view::enter(layout)?;
+    view::prepare()?;
+    let devices = Devices::new(layout, visitor, inotify)?;
+    if let Some(init) = (calls.fork)()? {
+        return Ok(Some((init, devices)));
+    }
+    (calls.unshare)(UnshareFlags::NEWNS)?;
+    view::enter(layout, visitor)?;
     Ok(None)
 }
 

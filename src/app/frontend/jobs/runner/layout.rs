@@ -2,6 +2,7 @@
 //! owner has shared. `view` builds that from an empty root, so whatever is not listed here does not exist for a job.
 
 use std::{
+    collections::BTreeSet,
     env, fs, io,
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::{Path, PathBuf},
@@ -9,9 +10,13 @@ use std::{
 
 use super::{
     privacy::{Visitor, is_public},
-    survey::Survey,
+    workspace::Workspace,
 };
-use crate::app::frontend::jobs::{places::is_system_path, runners::RunnerSettings, wire::bytes_of};
+use crate::app::frontend::jobs::{
+    places::is_system_path,
+    runners::RunnerSettings,
+    wire::{bytes_of, path_of},
+};
 
 /// The folders of the board's system. Those in which people put files come first, so that a survey watches them.
 const SYSTEM: [&str; 16] = [
@@ -33,7 +38,10 @@ const SYSTEM: [&str; 16] = [
     "/run/current-system",
 ];
 
-const DEVICES: &str = "/dev";
+/// The folders in which root makes room for a user's files. They gain no entry while a job of the node's user runs.
+const FIXED: [&str; 3] = ["/etc", "/opt", "/usr/local"];
+
+pub(super) const DEVICES: &str = "/dev";
 
 /// The parts of sysfs through which a test drives hardware, such as a GPIO pin or an LED.
 const DEVICE_CONTROLS: [&str; 2] = ["/sys/class", "/sys/devices"];
@@ -66,7 +74,7 @@ const OWN_SETTINGS: [&str; 2] = ["/etc/warren", "/etc/config/warren"];
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Layout {
-    /// The folders of the system and the devices, none of which is in another.
+    /// The folders of the system, none of which is in another.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub(super) system: Vec<Vec<u8>>,
     /// Further folders and files. Each follows those that contain it.
@@ -75,7 +83,7 @@ pub(super) struct Layout {
     /// Those of `added` that the job may change, as far as its user may.
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub(super) writable: Vec<Vec<u8>>,
-    /// The entries in `system` and `added` that the job does not see. They need not exist yet.
+    /// The entries that the job does not see. They need not exist yet.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub(super) hidden: Vec<Vec<u8>>,
     /// The links by which the board's programs know some of these folders.
@@ -84,6 +92,21 @@ pub(super) struct Layout {
     /// Single files and sockets, which the job finds by their names.
     #[prost(message, repeated, tag = "6")]
     pub(super) services: Vec<Alias>,
+    /// Whether the job runs as the node's user. The kernel keeps any other user from that user's private files.
+    #[prost(bool, tag = "7")]
+    pub(super) is_user_of_node: bool,
+    /// The folders whose entries are bound one by one, so that the job sees no later entry.
+    #[prost(bytes = "vec", repeated, tag = "8")]
+    pub(super) rebuilt: Vec<Vec<u8>>,
+    /// The root of the mirror.
+    #[prost(bytes = "vec", tag = "9")]
+    pub(super) mirror: Vec<u8>,
+    /// The outermost folders that come from the mirror.
+    #[prost(bytes = "vec", repeated, tag = "10")]
+    pub(super) mirrored: Vec<Vec<u8>>,
+    /// The folders in those that come from the board again.
+    #[prost(bytes = "vec", repeated, tag = "11")]
+    pub(super) unmirrored: Vec<Vec<u8>>,
 }
 
 /// A path of the board, with the canonical path that it leads to.
@@ -97,34 +120,38 @@ pub(super) struct Alias {
 }
 
 impl Layout {
-    /// Lays out the next job of the runner with the directory `workspace`. What is shared from `short_device` is read-only.
+    /// Lays out the next job. What is shared from `short_device` is read-only.
     pub(super) fn new(
         settings: &RunnerSettings,
-        workspace: &Path,
+        workspace: &mut Workspace,
         short_device: Option<u64>,
         visitor: &Visitor,
-        survey: &mut Survey,
     ) -> io::Result<Self> {
         let mut links = Vec::new();
         let all_system = resolve(SYSTEM.iter().map(Path::new), &mut links);
         let is_inner =
             |path: &PathBuf| all_system.iter().any(|outer| outer != path && path.starts_with(outer));
-        let mut system = Vec::from_iter(all_system.iter().filter(|path| !is_inner(path)).cloned());
+        let system = Vec::from_iter(all_system.iter().filter(|path| !is_inner(path)).cloned());
         let mut added = resolve(settings.shared.iter().map(PathBuf::as_path), &mut links);
 
-        let mut hidden = own_files(settings, workspace, &added);
+        let mut hidden = own_files(settings, workspace.dir(), &added);
         // A node can keep its files directly in a folder of the system. Their modes protect them there.
         hidden.retain(|path| !all_system.contains(path) && path.parent().is_some());
-        let anew = [SHARED_MEMORY, MESSAGE_QUEUES].map(PathBuf::from);
-        let mut private = Survey::once(visitor, &[DEVICES.into()], &anew)?;
-        // The kernel keeps any other user from the private files of the node's user.
-        if is_user_of_node(visitor, settings) {
-            private.extend_from_slice(survey.update(visitor, &system, &added)?);
-            private.extend(visitor.login_terminals());
+        let mut layout = Layout { is_user_of_node: is_user_of_node(visitor, settings), ..Layout::default() };
+        if layout.is_user_of_node {
+            let is_unshared = |path: &&PathBuf| !added.iter().any(|outer| path.starts_with(outer));
+            let surveyed = Vec::from_iter(system.iter().filter(is_unshared).cloned());
+            let findings = workspace.survey.update(visitor, &surveyed, &[&added[..], &hidden].concat())?;
+            layout.mirror = bytes_of(workspace.mirror.root());
+            let contents = workspace.mirror.update(findings, &BTreeSet::from_iter(hidden.clone()), visitor);
+            layout.mirrored = all_bytes(&contents.mirrored);
+            layout.unmirrored = all_bytes(&contents.unmirrored);
+            layout.rebuilt = all_bytes(&contents.rebuilt);
+            let fixed = resolve(FIXED.iter().map(Path::new), &mut Vec::new());
+            layout.rebuilt.extend(fixed.iter().filter(is_unshared).map(|path| bytes_of(path)));
+            hidden.extend(findings.private.iter().chain(&contents.left_out).cloned());
         }
-        hidden.extend(private.into_iter().filter(|path| !added.iter().any(|outer| path.starts_with(outer))));
 
-        system.push(DEVICES.into());
         added.extend(resolve(DEVICE_CONTROLS.iter().map(Path::new), &mut links));
         added.sort_unstable();
         let is_writable = |path: &&PathBuf| {
@@ -133,14 +160,24 @@ impl Layout {
             !has_hidden && !path.metadata().is_ok_and(|metadata| Some(metadata.dev()) == short_device)
         };
         Ok(Layout {
-            system: system.iter().map(|path| bytes_of(path)).collect(),
-            added: added.iter().map(|path| bytes_of(path)).collect(),
+            system: all_bytes(&system),
+            added: all_bytes(&added),
             writable: added.iter().filter(is_writable).map(|path| bytes_of(path)).collect(),
-            hidden: hidden.iter().map(|path| bytes_of(path)).collect(),
+            hidden: all_bytes(&hidden),
             links,
             services: SERVICES.iter().filter_map(|name| service(Path::new(name))).collect(),
+            ..layout
         })
     }
+
+    /// Whether a path is in `added`, or in one of its folders.
+    pub(super) fn is_added(&self, path: &Path) -> bool {
+        self.added.iter().any(|outer| path.starts_with(path_of(outer)))
+    }
+}
+
+fn all_bytes(paths: &[PathBuf]) -> Vec<Vec<u8>> {
+    paths.iter().map(|path| bytes_of(path)).collect()
 }
 
 /// Returns the canonical paths of those `names` that exist, and adds the names that differ from them to `links`.

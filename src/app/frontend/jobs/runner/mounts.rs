@@ -1,11 +1,27 @@
-//! Reads the mount table of this process.
+//! Reads the mount table of this process, and creates the mounts in a job's root.
 
 use std::{
-    ffi::OsString,
-    fs, io,
-    os::unix::ffi::OsStringExt,
+    ffi::{CString, OsString},
+    fs::{self, File, Metadata},
+    io,
+    os::{fd::AsRawFd, unix::ffi::OsStringExt},
     path::{Path, PathBuf},
 };
+
+use rustix::{
+    fs::{Mode, OFlags, StatVfsMountFlags},
+    io::Errno,
+    mount::{self, MountFlags, MountPropagationFlags},
+};
+
+use super::folder::{FOLDER_MODE, ROOT, set_mode};
+use crate::app::frontend::jobs::places::under;
+
+/// The mode of a folder in which everybody may create files.
+pub(super) const TEMPORARY_MODE: u32 = 0o1777;
+
+/// The flags of the file systems that are created for a job.
+pub(super) const HARMLESS: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);
 
 /// The file systems whose entries only the kernel creates, so that nobody can store a file in them.
 const KERNEL_TYPES: [&str; 15] = [
@@ -35,6 +51,26 @@ pub(super) struct Mount {
     source: Vec<u8>,
 }
 
+/// An entry of the board that is held open, so that it cannot be replaced between a check and its binding.
+pub(super) struct Entry {
+    file: File,
+    pub(super) metadata: Metadata,
+}
+
+impl Entry {
+    /// Follows no link at the end of the path, and does not open a device.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        Ok(Entry { metadata: file.metadata()?, file })
+    }
+
+    /// Binds the entry and the mounts in it at a place of the job.
+    pub(super) fn bind(&self, place: &Path) -> io::Result<()> {
+        Ok(mount::mount_bind_recursive(format!("/proc/self/fd/{}", self.file.as_raw_fd()), inside(place))?)
+    }
+}
+
 /// Returns the mounts, each after the mount that it covers.
 pub(super) fn table() -> io::Result<Vec<Mount>> {
     Ok(fs::read("/proc/self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(parse).collect())
@@ -43,6 +79,56 @@ pub(super) fn table() -> io::Result<Vec<Mount>> {
 /// Whether the topmost mount at exactly this path shows the state of the kernel.
 pub(super) fn is_of_kernel(table: &[Mount], path: &Path) -> bool {
     table.iter().rfind(|mount| mount.path.as_os_str() == path).is_some_and(|mount| !mount.stores_files)
+}
+
+/// Makes a mount read-only, and keeps the board's later mounts out of it.
+pub(super) fn seal(path: &Path) -> io::Result<()> {
+    match mount::mount_change(path, MountPropagationFlags::PRIVATE).and_then(|()| make_read_only(path)) {
+        // Another mount covers this one, or it is closed to the job's user.
+        Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => Ok(()),
+        Err(e) => Err(io::Error::other(format!("'{}': {e}", path.display()))),
+    }
+}
+
+/// Makes a mount read-only. A user namespace may not drop the flags that it has.
+pub(super) fn make_read_only(path: &Path) -> rustix::io::Result<()> {
+    let mut flags = MountFlags::RDONLY;
+    let present = rustix::fs::statvfs(path)?.f_flag;
+    for (reported, flag) in [
+        (StatVfsMountFlags::NOSUID, MountFlags::NOSUID),
+        (StatVfsMountFlags::NODEV, MountFlags::NODEV),
+        (StatVfsMountFlags::NOEXEC, MountFlags::NOEXEC),
+    ] {
+        if present.contains(reported) {
+            flags |= flag;
+        }
+    }
+    mount::mount_remount(path, flags | MountFlags::BIND, "")
+}
+
+/// Creates a folder unless it exists. Returns `false` if a file or a link is in the way.
+pub(super) fn make_folder(place: &Path) -> io::Result<bool> {
+    let path = inside(place);
+    if let Ok(metadata) = fs::symlink_metadata(&path) {
+        return Ok(metadata.is_dir());
+    }
+    fs::create_dir(&path)?;
+    set_mode(&path, FOLDER_MODE).map(|()| true)
+}
+
+/// Creates the entry over which the board's entry with this metadata can be bound. Fails if the place is taken.
+pub(super) fn make_mount_point(place: &Path, metadata: &Metadata) -> io::Result<()> {
+    if metadata.is_dir() { fs::create_dir(inside(place)) } else { File::create_new(inside(place)).map(drop) }
+}
+
+pub(super) fn mount_empty(place: &Path, mode: u32) -> io::Result<()> {
+    let options = CString::new(format!("mode={:o}", mode & TEMPORARY_MODE))?;
+    Ok(mount::mount("tmpfs", inside(place), "tmpfs", HARMLESS, &*options)?)
+}
+
+/// Returns the path of a place, until the root is changed.
+pub(super) fn inside(place: &Path) -> PathBuf {
+    under(Path::new(ROOT), place)
 }
 
 /// Parses a line of proc_pid_mountinfo(5).

@@ -6,7 +6,7 @@
 use std::{
     fs::{self, Metadata},
     os::unix::fs::{FileTypeExt, MetadataExt},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use rustix::fs::{Access, major, minor};
@@ -22,6 +22,39 @@ const STORAGE_MAJORS: [u32; 2] = [21, 90];
 
 /// The major number of the terminals in `/dev/pts`.
 const PSEUDO_TERMINAL_MAJOR: u32 = 136;
+
+/// The major number of the virtual consoles and some serial lines, and the first minor number of those lines.
+const CONSOLE_MAJOR: u32 = 4;
+const FIRST_SERIAL_MINOR: u32 = 64;
+
+/// The major number of the devices that show what is on a virtual console.
+const SCREEN_MAJOR: u32 = 7;
+
+/// The terminals at which the node's user is logged in, or can log in. A job could read what is typed there.
+#[derive(Default)]
+pub(super) struct Logins {
+    /// The device numbers of the terminals that control a process. `None` for a job of another user.
+    controlling: Option<Vec<u64>>,
+}
+
+impl Logins {
+    /// Whether a device is such a terminal. One that the user may open without owning it is meant for the job.
+    pub(super) fn has(&self, path: &Path, metadata: &Metadata, visitor: &Visitor) -> bool {
+        let Some(controlling) = &self.controlling else { return false };
+        let device = metadata.rdev();
+        let is_console = major(device) == SCREEN_MAJOR
+            || (major(device) == CONSOLE_MAJOR && minor(device) < FIRST_SERIAL_MINOR);
+        (is_console || controlling.contains(&device))
+            && (metadata.uid() == visitor.user || !visitor.can_open(path, metadata))
+    }
+
+    /// Call this once the job has its first devices, since the numbers of pseudo-terminals are used again.
+    pub(super) fn forget_pseudo_terminals(&mut self) {
+        if let Some(controlling) = &mut self.controlling {
+            controlling.retain(|device| major(*device) != PSEUDO_TERMINAL_MAJOR);
+        }
+    }
+}
 
 /// The user that a job runs as.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,8 +75,7 @@ impl Visitor {
     pub(super) fn is_private(&self, path: &Path, metadata: &Metadata) -> bool {
         let kind = metadata.file_type();
         if kind.is_block_device() || kind.is_char_device() {
-            let is_storage = kind.is_block_device() || STORAGE_MAJORS.contains(&major(metadata.rdev()));
-            return is_storage && self.has_any(READ | WRITE, path, metadata);
+            return is_storage(metadata) && self.can_open(path, metadata);
         }
         let usage = if kind.is_dir() {
             ENTER
@@ -57,20 +89,31 @@ impl Visitor {
         !is_public(metadata) && self.has_any(usage, path, metadata)
     }
 
-    /// Returns the terminals at which the user is logged in. A job could read what is typed there.
-    pub(super) fn login_terminals(&self) -> Vec<PathBuf> {
-        let is_own = |path: &Path| fs::metadata(path).is_ok_and(|metadata| metadata.uid() == self.user);
-        let mut terminals = Vec::new();
+    /// Whether the user can read or write a device.
+    pub(super) fn can_open(&self, path: &Path, metadata: &Metadata) -> bool {
+        self.has_any(READ | WRITE, path, metadata)
+    }
+
+    /// Whether an entry is a folder in which the user can create entries. That would hold for the whole system if the
+    /// user is root, as in a container without other users, so root does not count.
+    pub(super) fn can_change(&self, path: &Path, metadata: &Metadata) -> bool {
+        metadata.is_dir() && self.user != 0 && self.has_any(WRITE, path, metadata)
+    }
+
+    /// Finds the terminals of the user's processes, and those at which a process such as getty waits.
+    pub(super) fn logins(&self) -> Logins {
+        let mut controlling = Vec::new();
         for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let is_own = || process.metadata().is_ok_and(|metadata| metadata.uid() == self.user);
             if process.file_name().to_str().is_some_and(|name| name.parse::<u32>().is_ok())
-                && is_own(&process.path())
-                && let Some(terminal) = terminal_of(&process.path())
-                && is_own(&terminal)
+                && let Some(device) = terminal_of(&process.path())
+                // A container has other pseudo-terminals with the same numbers.
+                && (major(device) != PSEUDO_TERMINAL_MAJOR || is_own())
             {
-                terminals.push(terminal);
+                controlling.push(device);
             }
         }
-        terminals
+        Logins { controlling: Some(controlling) }
     }
 
     /// Whether the user has one of these permissions for an entry, or could get it as the entry's owner.
@@ -103,18 +146,15 @@ pub(super) fn is_public(metadata: &Metadata) -> bool {
     metadata.mode() & needed == needed
 }
 
-/// Returns the controlling terminal of the process with this folder in `/proc`.
-fn terminal_of(process: &Path) -> Option<PathBuf> {
+/// Whether a device reaches a disk or a flash chip as a whole.
+pub(super) fn is_storage(metadata: &Metadata) -> bool {
+    metadata.file_type().is_block_device() || STORAGE_MAJORS.contains(&major(metadata.rdev()))
+}
+
+/// Returns the device number of the controlling terminal of the process with this folder in `/proc`.
+fn terminal_of(process: &Path) -> Option<u64> {
     let stat = fs::read(process.join("stat")).ok()?;
     // The fields after the program's name are the state, the parent, the group, the session and the terminal.
     let after_name = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
-    let device = after_name.split_whitespace().nth(4)?.parse().ok()?;
-    match major(device) {
-        0 => None,
-        PSEUDO_TERMINAL_MAJOR => Some(format!("/dev/pts/{}", minor(device)).into()),
-        major => {
-            let described = fs::read_link(format!("/sys/dev/char/{major}:{}", minor(device))).ok()?;
-            Some(Path::new("/dev").join(described.file_name()?))
-        }
-    }
+    after_name.split_whitespace().nth(4)?.parse().ok().filter(|device| *device != 0)
 }

@@ -1,4 +1,4 @@
-//! Finds the private entries in folders of the board.
+//! Finds the private entries in folders of the board, and the folders in which the job's user can create more.
 //!
 //! A system has some hundred thousand files, and reading them takes seconds. So a survey is kept between jobs, and
 //! inotify(7) tells it which folders to read again.
@@ -29,7 +29,11 @@ use crate::base::files;
 const WATCHES_DIVISOR: usize = 2;
 
 /// Size of the buffer for inotify's events. One with the longest name takes 272 bytes.
-const EVENT_BYTES: usize = 4096;
+pub(super) const EVENT_BYTES: usize = 4096;
+
+/// The events by which a folder's entries or their permissions change.
+pub(super) const CHANGES: WatchFlags =
+    WatchFlags::ATTRIB.union(WatchFlags::CREATE).union(WatchFlags::DELETE).union(WatchFlags::MOVE);
 
 /// The coarsest clock of a file system, which is FAT's. Within this time, a second change may leave no trace.
 const CLOCK_STEP: Duration = Duration::from_secs(2);
@@ -56,8 +60,12 @@ struct Scope {
 }
 
 #[derive(Default)]
-struct Findings {
-    private: Vec<PathBuf>,
+pub(super) struct Findings {
+    pub(super) private: Vec<PathBuf>,
+    /// The public folders in which the job's user can create entries.
+    pub(super) changeable: Vec<PathBuf>,
+    /// Whether the last update had to read one of the changeable folders.
+    pub(super) has_new_listing: bool,
     watched_count: usize,
     has_unwatched: bool,
 }
@@ -69,6 +77,7 @@ struct Folder {
     name: OsString,
     inode: u64,
     freshness: Freshness,
+    is_changeable: bool,
     /// The names of its private entries.
     private: Vec<OsString>,
     /// Its public folders, sorted by name.
@@ -99,13 +108,13 @@ struct Walk<'a> {
 }
 
 impl Survey {
-    /// Returns the private entries in `roots`, except those in `skipped`. All paths are canonical.
+    /// Surveys `roots`, except what is in `skipped`. All paths are canonical.
     pub(super) fn update(
         &mut self,
         visitor: &Visitor,
         roots: &[PathBuf],
         skipped: &[PathBuf],
-    ) -> io::Result<&[PathBuf]> {
+    ) -> io::Result<&Findings> {
         let scope = Scope::new(visitor, roots, skipped)?;
         let changed = match self.changed_watches() {
             Some(changed) if self.scope.as_ref() == Some(&scope) => changed,
@@ -116,6 +125,7 @@ impl Survey {
                 BTreeSet::new()
             }
         };
+        self.findings.has_new_listing = false;
         if self.findings.has_unwatched || !changed.is_empty() {
             let limit = files::system_text("/proc/sys/fs/inotify/max_user_watches").trim().parse();
             let spare_watches =
@@ -125,20 +135,12 @@ impl Survey {
             self.findings = walk.run(&mut self.roots);
         }
         self.scope = Some(scope);
-        Ok(&self.findings.private)
+        Ok(&self.findings)
     }
 
-    /// Like [`Self::update`], for folders that are small enough to be read each time.
-    pub(super) fn once(
-        visitor: &Visitor,
-        roots: &[PathBuf],
-        skipped: &[PathBuf],
-    ) -> io::Result<Vec<PathBuf>> {
-        let scope = Scope::new(visitor, roots, skipped)?;
-        let findings = Findings::default();
-        let walk =
-            Walk { scope: &scope, inotify: None, changed: BTreeSet::new(), spare_watches: 0, findings };
-        Ok(walk.run(&mut scope.unread_roots()).private)
+    /// Whether a watched folder has changed since the last update.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.inotify.as_ref().is_some_and(|inotify| rustix::io::ioctl_fionread(inotify) != Ok(0))
     }
 
     /// Returns the watches with new events, or `None` if events were lost.
@@ -223,6 +225,10 @@ impl Walk<'_> {
             Freshness::Watched(_) => self.findings.watched_count += 1,
             _ => self.findings.has_unwatched = true,
         }
+        if folder.is_changeable {
+            self.findings.changeable.push(path.into());
+            self.findings.has_new_listing |= !is_fresh;
+        }
         self.findings.private.extend(folder.private.iter().map(|name| path.join(name)));
         for child in &mut folder.children {
             self.visit(&path.join(&child.name), child);
@@ -236,6 +242,7 @@ impl Walk<'_> {
             Some(watch) => Freshness::Watched(watch),
             None => freshness_by_time(&fs::symlink_metadata(path)?),
         };
+        folder.is_changeable = self.scope.visitor.can_change(path, &fs::symlink_metadata(path)?);
         let known = mem::take(&mut folder.children);
         let mut children = Vec::new();
         folder.private.clear();
@@ -289,8 +296,7 @@ impl Walk<'_> {
         if !matches!(before, Freshness::Watched(_)) {
             self.spare_watches = self.spare_watches.checked_sub(1)?;
         }
-        let changes = WatchFlags::ATTRIB | WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
-        inotify::add_watch(self.inotify?, path, changes | WatchFlags::DONT_FOLLOW).ok()
+        inotify::add_watch(self.inotify?, path, CHANGES | WatchFlags::DONT_FOLLOW).ok()
     }
 }
 
@@ -340,7 +346,7 @@ mod tests {
                 if random.u8(..3) == 0 {
                     let found = survey.update(&Visitor::new(None), std::slice::from_ref(&root), &[]);
                     assert_eq!(
-                        BTreeSet::from_iter(found.expect("a survey").to_vec()),
+                        BTreeSet::from_iter(found.expect("a survey").private.clone()),
                         closed,
                         "{seed}, {step}"
                     );

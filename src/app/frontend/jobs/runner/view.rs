@@ -7,8 +7,7 @@
 //! The caller has chosen the links in the job's folder, and this process may be root. So no such link is followed.
 
 use std::{
-    collections::BTreeSet,
-    ffi::CString,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
     io,
     os::unix::fs::{MetadataExt, chown, symlink},
@@ -16,16 +15,17 @@ use std::{
 };
 
 use rustix::{
-    fs::StatVfsMountFlags,
     io::Errno,
     mount::{self, MountFlags, MountPropagationFlags, UnmountFlags},
     process,
 };
 
 use super::{
+    devices::PSEUDO_TERMINALS,
     folder::{FOLDER_MODE, ROOT, set_mode},
-    layout::{Alias, Layout, MESSAGE_QUEUES, SHARED_MEMORY},
-    mounts,
+    layout::{Alias, DEVICES, Layout, MESSAGE_QUEUES, SHARED_MEMORY},
+    mounts::{self, Entry, HARMLESS, TEMPORARY_MODE, inside, make_folder, make_mount_point, mount_empty},
+    privacy::Visitor,
 };
 use crate::app::frontend::jobs::{
     places::{is_system_path, under},
@@ -37,20 +37,18 @@ const OLD_NAMES: [(&str, &str); 2] = [("/var/run", "/run"), ("/var/lock", LOCKS)
 
 const LOCKS: &str = "/run/lock";
 
-/// The mode of a folder in which everybody may create files.
-const TEMPORARY_MODE: u32 = 0o1777;
-
-/// The flags of the file systems that are created for a job.
-const HARMLESS: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);
-
 /// Maximum number of links in one path, as in Linux.
 const FOLLOWED_LINKS: usize = 40;
 
-/// Maximum number of entries of a folder that is [rebuilt](View::rebuild). Each costs a mount at each job's start.
-const REBUILT_ENTRIES: usize = 512;
-
 struct View<'a> {
+    layout: &'a Layout,
+    visitor: &'a Visitor,
     hidden: BTreeSet<&'a Path>,
+    rebuilt: BTreeSet<&'a Path>,
+    /// The folders from which on the entries come from the mirror (`true`), or from the board again.
+    sources: BTreeMap<&'a Path, bool>,
+    /// The folders that binding an outer folder does not show rightly.
+    exceptions: BTreeSet<&'a Path>,
     /// The folders that both the job and the layout have. The job sees the board's entries beside its own there. Any
     /// other folder of the job replaces the board's, so that the board's copy of a project never mixes with the caller's.
     merged: Vec<&'a Path>,
@@ -58,15 +56,23 @@ struct View<'a> {
     writable: Vec<PathBuf>,
 }
 
-/// Makes [`ROOT`] in the current directory the root of this process, which has to be in new namespaces.
-pub(super) fn enter(layout: &Layout) -> io::Result<()> {
+/// Makes [`ROOT`] in the current directory a mount. This process has to be in a new mount namespace.
+pub(super) fn prepare() -> io::Result<()> {
     // No mount leaves this namespace, but a disk that the board mounts later appears in a writable folder.
     mount::mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
-    mount::mount_bind(ROOT, ROOT)?;
+    Ok(mount::mount_bind(ROOT, ROOT)?)
+}
+
+/// Makes [`ROOT`] the root of this process, which has to be in a copy of the [prepared](prepare) namespace.
+pub(super) fn enter(layout: &Layout, visitor: &Visitor) -> io::Result<()> {
+    mount::mount_change(
+        inside(Path::new(DEVICES)),
+        MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC,
+    )?;
     // Otherwise, binding a folder above the root would copy the root into itself.
     mount::mount_change(ROOT, MountPropagationFlags::UNBINDABLE)?;
-    let mut view = View::new(layout);
-    view.fill(layout)?;
+    let mut view = View::new(layout, visitor);
+    view.fill()?;
     let processes = Path::new("/proc");
     make_folder(processes)?;
     mount::mount("proc", inside(processes), "proc", HARMLESS | MountFlags::NOEXEC, None)?;
@@ -75,18 +81,31 @@ pub(super) fn enter(layout: &Layout) -> io::Result<()> {
 }
 
 impl<'a> View<'a> {
-    fn new(layout: &'a Layout) -> Self {
-        let shown = layout.system.iter().chain(&layout.added).map(|path| path_of(path));
-        let is_of_job = |path: &&Path| fs::symlink_metadata(inside(path)).is_ok();
-        let writable = layout.writable.iter().map(|path| path_of(path));
+    fn new(layout: &'a Layout, visitor: &'a Visitor) -> Self {
+        let paths = |list: &'a [Vec<u8>]| list.iter().map(|path| path_of(path));
+        let shown = paths(&layout.system).chain(paths(&layout.added));
+        let is_of_job =
+            |path: &&Path| !path.starts_with(DEVICES) && fs::symlink_metadata(inside(path)).is_ok();
+        let mut sources = BTreeMap::from_iter(paths(&layout.mirrored).map(|path| (path, true)));
+        sources.extend(paths(&layout.unmirrored).map(|path| (path, false)));
+        // A cover over a hidden entry would fall off when the board replaces that entry, as editors do.
+        let rebuilt = paths(&layout.rebuilt).chain(paths(&layout.hidden).filter_map(Path::parent));
+        let rebuilt = BTreeSet::from_iter(rebuilt);
+        let writable = paths(&layout.writable).chain(["/proc", PSEUDO_TERMINALS].map(Path::new));
         View {
-            hidden: layout.hidden.iter().map(|path| path_of(path)).collect(),
+            layout,
+            visitor,
+            hidden: paths(&layout.hidden).collect(),
+            exceptions: rebuilt.iter().chain(sources.keys()).copied().collect(),
+            rebuilt,
+            sources,
             merged: shown.chain([Path::new("/usr/local")]).filter(is_of_job).collect(),
-            writable: writable.chain(["/proc", "/dev/pts"].map(Path::new)).map(PathBuf::from).collect(),
+            writable: writable.map(PathBuf::from).collect(),
         }
     }
 
-    fn fill(&mut self, layout: &Layout) -> io::Result<()> {
+    fn fill(&mut self) -> io::Result<()> {
+        let layout = self.layout;
         make_folder(Path::new("/run"))?;
         mount_empty(Path::new("/run"), FOLDER_MODE)?;
         for (name, target) in OLD_NAMES {
@@ -97,7 +116,7 @@ impl<'a> View<'a> {
         }
         self.give_own(LOCKS, "tmpfs")?;
         for (name, kind) in [(SHARED_MEMORY, "tmpfs"), (MESSAGE_QUEUES, "mqueue")] {
-            // Nothing can be added to the board's devices.
+            // A job has only those that the board has.
             if fs::symlink_metadata(name).is_ok() {
                 self.give_own(name, kind)?;
             }
@@ -122,7 +141,8 @@ impl<'a> View<'a> {
     /// Shows a folder or a file that the layout lists.
     fn show(&self, path: &Path) -> io::Result<()> {
         let show = || {
-            if self.hidden.contains(path) || !make_parents(path)? {
+            let Some(entry) = self.open(path) else { return Ok(()) };
+            if !make_parents(path)? {
                 return Ok(());
             }
             if self.merged.contains(&path) {
@@ -131,54 +151,102 @@ impl<'a> View<'a> {
             match fs::symlink_metadata(inside(path)) {
                 Ok(present) if present.is_symlink() => return Ok(()),
                 Ok(_) => {}
-                Err(_) => make_mount_point(path, &fs::metadata(path)?)?,
+                Err(_) => make_mount_point(path, &entry.metadata)?,
             }
-            mount::mount_bind_recursive(path, inside(path))?;
-            self.hide_in(path)
+            self.attach(path, &entry)
         };
         show().map_err(|e| io::Error::new(e.kind(), format!("'{}': {e}", path.display())))
     }
 
-    /// Shows the entries of a folder of the board, except those that are hidden or that the view has already.
+    /// Returns where the entry for a place is: in the mirror, or on the board.
+    fn source(&self, place: &Path) -> PathBuf {
+        let is_mirrored = place.ancestors().find_map(|outer| self.sources.get(outer)) == Some(&true);
+        if is_mirrored && !self.layout.is_added(place) {
+            under(path_of(&self.layout.mirror), place)
+        } else {
+            place.into()
+        }
+    }
+
+    /// Opens the entry for a place, if the job may have it. The layout lacks what has appeared since it was made.
+    fn open(&self, place: &Path) -> Option<Entry> {
+        if self.hidden.contains(place) {
+            return None;
+        }
+        let source = self.source(place);
+        let entry = Entry::open(&source).ok()?;
+        let is_checked = self.layout.is_user_of_node && source == place && !self.layout.is_added(place);
+        let is_unsafe = || {
+            self.visitor.is_private(place, &entry.metadata)
+                || (self.visitor.can_change(place, &entry.metadata) && !self.rebuilt.contains(place))
+        };
+        if is_checked && !entry.metadata.is_symlink() && is_unsafe() { None } else { Some(entry) }
+    }
+
+    /// Shows an entry over a mount point that exists.
+    fn attach(&self, place: &Path, entry: &Entry) -> io::Result<()> {
+        if self.is_rebuilt(place, entry) {
+            mount_empty(place, FOLDER_MODE)?;
+            return self.rebuild(place, &entry.metadata);
+        }
+        entry.bind(place)?;
+        self.apply_exceptions(place)
+    }
+
+    fn is_rebuilt(&self, place: &Path, entry: &Entry) -> bool {
+        entry.metadata.is_dir() && self.rebuilt.contains(place)
+    }
+
+    /// Fills an empty folder of a tmpfs, which then gains no entry while the job runs.
+    fn rebuild(&self, dir: &Path, metadata: &Metadata) -> io::Result<()> {
+        set_mode(&inside(dir), metadata.mode() & TEMPORARY_MODE)?;
+        // In a user namespace this fails, and the job's user has no other permissions than this process anyway.
+        let _ = chown(inside(dir), Some(metadata.uid()), Some(metadata.gid()));
+        self.merge(dir)
+    }
+
+    /// Shows the entries of a folder one by one, except those that the view has already.
     fn merge(&self, dir: &Path) -> io::Result<()> {
         if !fs::symlink_metadata(inside(dir))?.is_dir() {
             return Ok(());
         }
         // The job does without what cannot be read or bound, such as a mount of another user.
-        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            let path = entry.path();
-            if self.hidden.contains(&*path) {
+        for listed in fs::read_dir(self.source(dir)).into_iter().flatten().flatten() {
+            let place = dir.join(listed.file_name());
+            let Some(entry) = self.open(&place) else { continue };
+            if self.merged.contains(&&*place) {
+                self.merge(&place)?;
+            } else if entry.metadata.is_symlink() {
+                let _ = fs::read_link(listed.path()).and_then(|target| symlink(target, inside(&place)));
+            } else if make_mount_point(&place, &entry.metadata).is_err() {
                 continue;
-            }
-            if self.merged.contains(&&*path) {
-                self.merge(&path)?;
-            } else if let Ok(target) = fs::read_link(&path) {
-                let _ = symlink(target, inside(&path));
-            } else if entry.metadata().and_then(|metadata| make_mount_point(&path, &metadata)).is_ok()
-                && mount::mount_bind_recursive(&path, inside(&path)).is_ok()
-            {
-                self.hide_in(&path)?;
+            } else if !self.is_rebuilt(&place, &entry) {
+                if entry.bind(&place).is_ok() && entry.metadata.is_dir() {
+                    self.apply_exceptions(&place)?;
+                }
+            } else if self.merged.contains(&dir) {
+                self.attach(&place, &entry)?;
+            } else {
+                self.rebuild(&place, &entry.metadata)?;
             }
         }
         Ok(())
     }
 
-    /// Removes the hidden entries from a folder that has just been bound.
-    fn hide_in(&self, dir: &Path) -> io::Result<()> {
-        // Each entry is the folder to rebuild or the entry to cover. Outer ones come first, and settle all inner ones.
-        let mut steps = BTreeSet::new();
-        for path in self.hidden.range::<&Path, _>(dir..).take_while(|path| path.starts_with(dir)) {
-            steps.insert(path.parent().filter(|parent| is_left_out_of(path, parent)).unwrap_or(path));
-        }
+    /// Replaces the exceptions in a folder that has just been bound.
+    fn apply_exceptions(&self, dir: &Path) -> io::Result<()> {
+        // Outer ones come first, and settle all inner ones.
         let mut settled: Option<&Path> = None;
-        for path in steps {
-            if settled.is_some_and(|outer| path.starts_with(outer)) {
+        for place in self.exceptions.range::<&Path, _>(dir..).take_while(|place| place.starts_with(dir)) {
+            if *place == dir || settled.is_some_and(|outer| place.starts_with(outer)) {
                 continue;
             }
-            settled = Some(path);
-            match fs::symlink_metadata(inside(path)) {
-                Ok(metadata) if self.hidden.contains(path) => cover(path, &metadata)?,
-                Ok(metadata) if metadata.is_dir() => self.rebuild(path, &metadata)?,
+            settled = Some(place);
+            match fs::symlink_metadata(inside(place)) {
+                Ok(present) if present.is_dir() => match self.open(place) {
+                    Some(entry) if entry.metadata.is_dir() => self.attach(place, &entry)?,
+                    _ => mount_empty(place, FOLDER_MODE)?,
+                },
                 Ok(_) => {}
                 // The job could not reach it either.
                 Err(e) if is_unreachable(&e) => {}
@@ -186,14 +254,6 @@ impl<'a> View<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Replaces a folder by one that has only its entries that are not hidden.
-    fn rebuild(&self, dir: &Path, metadata: &Metadata) -> io::Result<()> {
-        mount_empty(dir, metadata.mode())?;
-        // In a user namespace this fails, and the job's user has no other permissions than this process anyway.
-        let _ = chown(inside(dir), Some(metadata.uid()), Some(metadata.gid()));
-        self.merge(dir)
     }
 
     /// Gives the job a new file system of this kind, at the folder that `name` leads to.
@@ -213,55 +273,15 @@ impl<'a> View<'a> {
     fn seal(&self) -> io::Result<()> {
         mount::mount_change("/", MountPropagationFlags::PRIVATE)?;
         for mounts::Mount { path, .. } in mounts::table()? {
-            if path.parent().is_none() || self.writable.iter().any(|dir| path.starts_with(dir)) {
-                continue;
-            }
-            let sealed = mount::mount_change(&path, MountPropagationFlags::PRIVATE)
-                .and_then(|()| restrict(&path, MountFlags::RDONLY));
-            match sealed {
-                // Another mount covers this one, or it is closed to the job's user.
-                Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => {}
-                Err(e) => return Err(io::Error::other(format!("'{}': {e}", path.display()))),
+            if path == Path::new(DEVICES) && !self.layout.is_added(&path) {
+                // The devices that are plugged in later have to arrive.
+                mounts::make_read_only(&path)?;
+            } else if path.parent().is_some() && !self.writable.iter().any(|dir| path.starts_with(dir)) {
+                mounts::seal(&path)?;
             }
         }
         Ok(())
     }
-}
-
-/// Whether a hidden entry is left out of its rebuilt folder, instead of being covered.
-///
-/// A cover falls off when the board replaces the entry, as editors and the node do with files. But the devices have
-/// to stay the board's own folder, in which a device appears when it is plugged in.
-fn is_left_out_of(path: &Path, parent: &Path) -> bool {
-    let is_small = || fs::read_dir(parent).is_ok_and(|mut entries| entries.nth(REBUILT_ENTRIES).is_none());
-    !path.is_dir() && !path.starts_with("/dev") && is_small()
-}
-
-/// Puts an empty folder over a folder, and a device that cannot be opened over anything else.
-fn cover(path: &Path, metadata: &Metadata) -> io::Result<()> {
-    if metadata.is_dir() {
-        return mount_empty(path, FOLDER_MODE);
-    }
-    if !metadata.is_symlink() {
-        mount::mount_bind("/dev/null", inside(path))?;
-        restrict(&inside(path), MountFlags::RDONLY | MountFlags::NODEV)?;
-    }
-    Ok(())
-}
-
-/// Adds flags to a mount. A user namespace may not drop those that it has.
-fn restrict(path: &Path, mut flags: MountFlags) -> rustix::io::Result<()> {
-    let present = rustix::fs::statvfs(path)?.f_flag;
-    for (reported, flag) in [
-        (StatVfsMountFlags::NOSUID, MountFlags::NOSUID),
-        (StatVfsMountFlags::NODEV, MountFlags::NODEV),
-        (StatVfsMountFlags::NOEXEC, MountFlags::NOEXEC),
-    ] {
-        if present.contains(reported) {
-            flags |= flag;
-        }
-    }
-    mount::mount_remount(path, flags | MountFlags::BIND, "")
 }
 
 fn change_root() -> io::Result<()> {
@@ -327,32 +347,7 @@ fn make_parents(place: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Creates a folder unless it exists. Returns `false` if a file or a link is in the way.
-fn make_folder(place: &Path) -> io::Result<bool> {
-    let path = inside(place);
-    if let Ok(metadata) = fs::symlink_metadata(&path) {
-        return Ok(metadata.is_dir());
-    }
-    fs::create_dir(&path)?;
-    set_mode(&path, FOLDER_MODE).map(|()| true)
-}
-
-/// Creates the entry over which the board's entry with this metadata can be bound. Fails if the place is taken.
-fn make_mount_point(place: &Path, metadata: &Metadata) -> io::Result<()> {
-    if metadata.is_dir() { fs::create_dir(inside(place)) } else { File::create_new(inside(place)).map(drop) }
-}
-
-fn mount_empty(place: &Path, mode: u32) -> io::Result<()> {
-    let options = CString::new(format!("mode={:o}", mode & TEMPORARY_MODE))?;
-    Ok(mount::mount("tmpfs", inside(place), "tmpfs", HARMLESS, &*options)?)
-}
-
 fn is_unreachable(error: &io::Error) -> bool {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
     matches!(error.kind(), NotFound | NotADirectory | PermissionDenied)
-}
-
-/// Returns the path of a place, until the root is changed.
-fn inside(place: &Path) -> PathBuf {
-    under(Path::new(ROOT), place)
 }

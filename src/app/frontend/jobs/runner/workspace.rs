@@ -4,6 +4,7 @@
 //! cache/HASH      the cached files
 //! job-N/root      the files of a job, at their places
 //! spare-N/root    an earlier job's files, while they are kept for the next job
+//! system/         the mirror of the system's folders that the user of jobs can change
 //! ```
 //!
 //! `root` belongs to the user of jobs. Everything else belongs to the runner, which may be root.
@@ -24,8 +25,10 @@ use super::{
     cache::Cache,
     download::Download,
     folder::{self, JOB_PREFIX, JobDir, SPARE_PREFIX},
+    mirror::Mirror,
     plan::Plan,
     processes,
+    survey::Survey,
 };
 use crate::{
     app::frontend::jobs::wire::{self, FileEntry, Job, Kind, Listing, PAYLOAD_BYTES},
@@ -55,6 +58,8 @@ pub(super) struct Workspace {
     cache: Cache,
     /// The slots for jobs without and with a project. A job between two tests then does not cost them their files.
     spares: [Spare; 2],
+    pub(super) survey: Survey,
+    pub(super) mirror: Mirror,
     /// Keeps other runners out.
     _lock: Option<File>,
 }
@@ -82,7 +87,19 @@ impl Workspace {
             }
         }
         let cache = Cache::open(dir.join("cache"), cache_bytes)?;
-        Ok(Workspace { dir: dir.into(), cache, spares: Default::default(), _lock })
+        let mirror = Mirror::new(dir.join("system"));
+        Ok(Workspace {
+            dir: dir.into(),
+            cache,
+            spares: Default::default(),
+            survey: Survey::default(),
+            mirror,
+            _lock,
+        })
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(super) fn exists(&self) -> bool {
