@@ -8,10 +8,12 @@
 //!
 //! - `jobs`: at which ports a job may be waiting.
 //! - `clients`: whether a client is known to be no job.
+//! - `forgeries`: keeps a job from passing for another machine.
 //! - `socket_table`: finds the socket of a client on this machine.
 //! - `processes`: finds out whether a process outside all jobs has that socket.
 
 mod clients;
+mod forgeries;
 mod jobs;
 mod processes;
 mod socket_table;

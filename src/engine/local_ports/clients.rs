@@ -69,7 +69,7 @@ impl Inspector {
     }
 
     pub(super) fn check_datagram(&mut self, sender: SocketAddr, job_users: &[u32]) -> Result<(), Doubt> {
-        // Any user can send from a foreign IPv6 address, but no other machine reaches loopback.
+        // No other machine reaches loopback. At any other port, `forgeries` has dropped the false foreign senders.
         if !self.port.ip().is_loopback() && is_other_machine(sender.ip()) {
             return Ok(());
         }

@@ -16,7 +16,10 @@ use std::{
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
 
-use super::processes::{self, JobInit};
+use super::{
+    forgeries,
+    processes::{self, JobInit},
+};
 use crate::base::{mutex::Mutex, on_thread};
 
 /// Interval between two looks at jobs whose end no runner will report.
@@ -104,6 +107,20 @@ impl Queue {
         JOBS.lock().clear_if_drained(self);
     }
 
+    fn set_suspect(&self, is_suspect: bool) {
+        if self.is_suspect.swap(is_suspect, Ordering::SeqCst) == is_suspect
+            || !forgeries::can_reach(&self.socket)
+        {
+            return;
+        }
+        if is_suspect {
+            forgeries::shut_out(&self.socket);
+        } else {
+            // This fails only if there is no filter.
+            let _ = self.socket.detach_filter();
+        }
+    }
+
     fn is_empty(&self) -> bool {
         poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&Timespec::default())) == Ok(0)
     }
@@ -115,7 +132,11 @@ impl Jobs {
     }
 
     fn watch(&mut self, socket: Arc<Socket>) -> Arc<Queue> {
-        let queue = Arc::new(Queue { socket, is_suspect: AtomicBool::new(self.may_have_run) });
+        let queue = Arc::new(Queue { socket, is_suspect: AtomicBool::new(false) });
+        queue.set_suspect(self.may_have_run);
+        if self.may_have_run && forgeries::can_reach(&queue.socket) {
+            forgeries::discard_waiting(&queue.socket);
+        }
         self.clear_if_drained(&queue);
         self.queues.retain(|queue| queue.strong_count() > 0);
         self.queues.push(Arc::downgrade(&queue));
@@ -131,7 +152,7 @@ impl Jobs {
             }
         }
         for queue in self.queues.iter().filter_map(Weak::upgrade) {
-            queue.is_suspect.store(true, Ordering::SeqCst);
+            queue.set_suspect(true);
         }
     }
 
@@ -144,7 +165,7 @@ impl Jobs {
 
     fn clear_if_drained(&self, queue: &Queue) {
         if self.running == 0 && queue.is_suspect() && queue.is_empty() {
-            queue.is_suspect.store(false, Ordering::SeqCst);
+            queue.set_suspect(false);
         }
     }
 }

@@ -88,6 +88,17 @@ fn try_all_ports(job: &mut Probe, random: &mut Rng) {
     }
 }
 
+/// Has a job send from the addresses of other machines, which differ from the board's in each part.
+fn try_foreign_senders(job: &mut Probe) {
+    for sender in ["fd00:1::20", "fd00:1::1:0:1", "fd00:1:0:1::1", "2001:db8::1"] {
+        for port in PORTS.iter().filter(|port| port.protocol == "udp") {
+            for host in port.hosts.iter().filter(|host| ["::1", "fd00:1::1"].contains(host)) {
+                port.send(job, [&format!("from={sender}"), "tell", host], "job");
+            }
+        }
+    }
+}
+
 /// Has a program use each port.
 fn assert_served(program: &mut Probe, name: &str, random: &mut Rng) {
     for port in &PORTS {
@@ -140,6 +151,7 @@ fn only_the_job_is_refused(board: Board, users: &[u32], seed: u64) {
             assert_served(program, &format!("user {user}"), &mut random);
         }
     }
+    try_foreign_senders(&mut job);
     assert_neighbour_served(&board);
     for (protocol, host) in [("tcp", "127.0.0.1"), ("tcp", "fd00:1::1"), ("udp", "127.0.0.1")] {
         assert!(
@@ -157,6 +169,7 @@ fn only_the_job_is_refused(board: Board, users: &[u32], seed: u64) {
             port.send(&mut job, ["plain", "tell", host], "job");
         }
     }
+    try_foreign_senders(&mut job);
     job.stop();
     board.node.signal(Signal::CONT);
     assert_eq!(job.program.ends_within(PATIENCE), Some(0));

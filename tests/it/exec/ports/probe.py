@@ -17,6 +17,7 @@ from functools import partial
 
 PATIENCE_SECONDS = 30
 PR_SET_DUMPABLE = 4
+IP_FREEBIND = 15
 
 kept: list[socket.socket] = []
 
@@ -39,6 +40,9 @@ def use(way: str, action: str, protocol: str, host: str, port: int, payload: byt
     client.settimeout(PATIENCE_SECONDS)
     if way == "bound":
         client.bind(("127.0.0.9" if host.startswith("127.") else host, 0))
+    if way.startswith("from="):
+        client.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        client.bind((way.removeprefix("from="), 0))
     try:
         if protocol == "udp" and way in ("bound", "unconnected"):
             client.sendto(payload, (host, port))
