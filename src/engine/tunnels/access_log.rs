@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::refusal::refused_target;
 use crate::{
     base::{
         flat::FlatMap,
@@ -81,11 +82,8 @@ impl AccessLog {
             Reason::Unreachable | Reason::TimedOut => "no answer",
             Reason::Busy => "too many connections",
         };
-        let target = match shown(name).rsplit_once(':') {
-            // The port of an unknown name may be the beginning of a password in a malformed URL.
-            Some((host, _)) if reason == Reason::UnknownName => host,
-            _ => shown(name),
-        };
+        let target = LanService::parse(name).and_then(|service| refused_target(&service, reason));
+        let target = target.as_deref().unwrap_or(shown(name));
         self.write(Kind::Refused, format!("{peer} was refused {target}: {why}"), now);
     }
 

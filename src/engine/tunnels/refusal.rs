@@ -4,7 +4,11 @@ use libp2p::PeerId;
 
 use crate::engine::{
     api::{Reason, Refusal},
-    settings::{Port, Service, contacts::Permission, lan_service::LanService},
+    settings::{
+        Port, Service,
+        contacts::Permission,
+        lan_service::{LanService, is_local_name},
+    },
 };
 
 /// Returns the refusal that explains why a channel was not opened, and what the user can do.
@@ -64,16 +68,31 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Lost, _) => "the connection was lost",
     };
     let what = match service {
-        // In `http://ada:4711/x@nas/`, the unknown name is a user, and the port begins a password.
-        Service::Lan(LanService::Host(name, _)) if reason == Reason::UnknownName => format!("'{name}'"),
-        Service::Lan(LanService::Host(name, port) | LanService::Typed(name, port)) => {
-            format!("'{name}:{port}'")
+        Service::Lan(lan_service) if let Some(target) = refused_target(lan_service, reason) => {
+            format!("'{target}'")
         }
         Service::Lan(LanService::Wake(_)) => "waking a device".into(),
         Service::Lan(LanService::Networks) => "the list of networks".into(),
         _ => format!("'{service}'"),
     };
     Refusal::Tunnel(format!("{what} at {peer}: {why}"))
+}
+
+/// Returns the name and the port of a refused device, as a log or an error shows them.
+///
+/// In `http://ada:4711/x@nas/`, the name is a user and the port begins a password. So the port of a proxy's request is
+/// shown only if the name is known to be a device's, or if it is the one that a URL implies.
+pub(super) fn refused_target(service: &LanService, reason: Reason) -> Option<String> {
+    let is_resolved =
+        matches!(reason, Reason::Refused | Reason::Unreachable | Reason::ThisMachine | Reason::Broadcast);
+    let has_local_domain = |name: &str| name.contains('.') && is_local_name(name);
+    match service {
+        LanService::Host(name, port) if !is_resolved && !has_local_domain(name) && *port != 80 => {
+            Some(name.clone())
+        }
+        LanService::Host(name, port) | LanService::Typed(name, port) => Some(format!("{name}:{port}")),
+        _ => None,
+    }
 }
 
 /// Returns a port as it is typed in `warren allow`.
@@ -91,7 +110,11 @@ mod tests {
     fn the_port_of_an_unknown_name_is_not_shown() {
         let service = Service::Lan(LanService::Host("ada".into(), 4711));
         let text = |reason| refusal(&PeerId::random(), PeerId::random(), &service, reason).to_string();
-        assert!(text(Reason::UnknownName).starts_with("'ada' at "));
+        for reason in
+            [Reason::UnknownName, Reason::Denied, Reason::ForeignName, Reason::Expired, Reason::Busy]
+        {
+            assert!(text(reason).starts_with("'ada' at "));
+        }
         assert!(text(Reason::Refused).starts_with("'ada:4711' at "));
     }
 }

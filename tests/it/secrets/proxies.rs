@@ -75,6 +75,14 @@ fn a_url_with_a_login_passes_the_proxy_and_no_request_is_logged() {
         assert!(response.starts_with("HTTP/1.0 4"), "{response}");
         password.assert_absent(&response);
     }
+    // A slash in a password turns its beginning into a port. The router denies the first name, and refuses the domain of
+    // the second.
+    for user in ["ada", "ada.lovelace"] {
+        let response = exchange(&proxy, &format!("GET http://{user}:4711/x@nas/ HTTP/1.1\r\n\r\n"));
+        router.program.until_logged(&format!("was refused {user}:"));
+        let output = response + &laptop.program.log() + &router.program.log();
+        assert!(!output.contains(&format!("{user}:4711")), "{output}");
+    }
     let counted = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
     let socks_login = [vec![1], counted("ada"), counted(secret)].concat();
     send(&proxy, &[&[5, 1, 2][..], &socks_login].concat());
