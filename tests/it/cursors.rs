@@ -370,7 +370,9 @@ fn a_signal_lets_the_own_node_say_goodbye() {
     for (number, signal) in [Signal::TERM, Signal::HUP].into_iter().enumerate() {
         let words = ["sub", "lobby", "--bootstrap", &ada.addr, "--cursor", &cursor];
         let mut sub = Program::start("sub", &dir, &words);
-        let peer = ada.event("member_joined").text("peerId").to_owned();
+        // Another test's node may reach the lobby through a port that it remembers.
+        let peer = ada.event("peer_connected").text("peerId").to_owned();
+        ada.event_of("member_joined", &peer);
         until("the cursor", || fs::read(&cursor).ok().filter(|bytes| !bytes.is_empty()));
         publish(&ada, number..number + 1, 1);
         assert_eq!(take(&mut sub, 1), [number]);
