@@ -158,3 +158,28 @@ fn a_node_that_starts_without_the_time_shows_no_message_as_new_again() {
         assert!(matches!(shown(world)[..], [(0, true), (1, _)]), "{:?}", shown(world));
     });
 }
+
+#[test]
+fn messages_without_a_position_come_before_the_answer_to_follow() {
+    /// The client's socket holds fewer of the padded messages, and its queue more.
+    const WAITING: usize = 60;
+    simulate(|world| {
+        let [ada, bob] = public_room(world, [MEMORY; 2]);
+        let client = world.connect(bob.machine);
+        let listen = world.send(client, json!({"cmd": "listen"}));
+        world.wait_for_answer(listen);
+        world.set_read_rate(client, Some(0));
+        Author::in_chat(&ada, PADDING).publish_burst(world, WAITING);
+        world.run_for(seconds(10));
+        let follow = world.send(client, json!({"cmd": "follow", "room": ROOM, "since": 0}));
+        world.run_for(seconds(1));
+        world.set_read_rate(client, None);
+        let answer = world.wait_for_answer(follow);
+        world.run_for(seconds(5));
+        let events = world.events(client);
+        let (before, after) = events.split_at(events.iter().position(|event| *event == answer).expect("it"));
+        for events in [before, after] {
+            assert_eq!(Vec::from_iter(events.iter().filter_map(number_of)), Vec::from_iter(0..WAITING));
+        }
+    });
+}

@@ -294,9 +294,13 @@ async fn write(
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, state };
+    let mut answers = QueuedAnswers { handle, incoming, taken, first: None };
     let mut lines = String::new();
     let is_held = |event: &Event| state.holds_back(event);
+    let ready_event = || if state.is_paused() { None } else { events.try_recv_unless(&is_held) };
+    let push_item = |lines: &mut String, item: Item| {
+        push_event(lines, &item, handle, state.joins_batches.load(Ordering::Relaxed));
+    };
     loop {
         let event = async {
             // While events are paused, only the end of the node or an answer ends this wait.
@@ -307,7 +311,7 @@ async fn write(
         };
         let answer = async {
             match (answers.next().await, carrier) {
-                (Some(line), _) => Some(Next::Answer(line)),
+                (Some(next), _) => Some(next),
                 (None, Carrier::Socket | Carrier::Remote) => None,
                 // The node is about to stop.
                 (None, Carrier::Stdio) => future::pending().await,
@@ -317,17 +321,24 @@ async fn write(
         // Whatever is ready is written together.
         loop {
             match next {
-                Next::Event(item) => {
-                    push_event(&mut lines, &item, handle, state.joins_batches.load(Ordering::Relaxed));
-                }
+                Next::Event(item) => push_item(&mut lines, item),
                 Next::Answer(line) => push_line(&mut lines, &line),
+                Next::AnswerToFollow(line) => {
+                    // The room's earlier messages have no position, and may come again with one.
+                    while let Some(item) = ready_event() {
+                        push_item(&mut lines, item);
+                        if lines.len() >= FLUSH_BYTES {
+                            output.write_lines(&std::mem::take(&mut lines)).await?;
+                        }
+                    }
+                    push_line(&mut lines, &line);
+                    state.open_follows.fetch_sub(1, Ordering::Relaxed);
+                }
             }
             if lines.len() >= FLUSH_BYTES {
                 break;
             }
-            let event =
-                if state.is_paused() { None } else { events.try_recv_unless(&is_held).map(Next::Event) };
-            let Some(ready) = event.or_else(|| answers.try_next().map(Next::Answer)) else { break };
+            let Some(ready) = ready_event().map(Next::Event).or_else(|| answers.try_next()) else { break };
             next = ready;
         }
         if lines.is_empty() {
@@ -347,6 +358,8 @@ const FLUSH_BYTES: usize = 32 * 1024;
 enum Next {
     Event(Item),
     Answer(String),
+    /// It comes after the events without a position that wait, and before those with one.
+    AnswerToFollow(String),
 }
 
 /// The answers to write, in the order of the commands.
@@ -357,12 +370,11 @@ struct QueuedAnswers<'a> {
     taken: Sender<()>,
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
-    state: &'a ClientState,
 }
 
 impl QueuedAnswers<'_> {
     /// Returns the next answer as a line, or `None` when no more commands are read. It is cancel safe.
-    async fn next(&mut self) -> Option<String> {
+    async fn next(&mut self) -> Option<Next> {
         if self.first.is_none() {
             self.first = Some(self.incoming.recv().await.ok()?);
         }
@@ -374,7 +386,7 @@ impl QueuedAnswers<'_> {
     }
 
     /// Returns the next line if it is ready.
-    fn try_next(&mut self) -> Option<String> {
+    fn try_next(&mut self) -> Option<Next> {
         if self.first.is_none() {
             self.first = self.incoming.try_recv().ok();
         }
@@ -390,26 +402,26 @@ impl QueuedAnswers<'_> {
 
     /// Removes the first answer and encodes it. `result` is the node's answer, or `None` if the node has
     /// stopped.
-    fn encode_first(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
+    fn encode_first(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<Next> {
         // If the channel is full, a wake-up is pending already.
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
             QueuedAnswer::Awaited { name, id, typed, .. } => {
-                self.state.open_follows.fetch_sub(usize::from(name == "follow"), Ordering::Relaxed);
                 let result = result.unwrap_or(Err(Refusal::Ended));
                 // `privacy` adds the fields that depend on the node's state, such as which rooms are private.
                 let line =
                     privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
-                match (typed, result) {
+                let line = match (typed, result) {
                     (Some(answer_context), Ok(answer)) if features::ROOMS.is_built => {
                         json::Object::continued(line)
                             .text("shown", &answer_context.in_chat(answer, self.handle, false))
                             .line()
                     }
                     _ => line,
-                }
+                };
+                if name == "follow" { Next::AnswerToFollow(line) } else { Next::Answer(line) }
             }
-            QueuedAnswer::Ready(line) => line,
+            QueuedAnswer::Ready(line) => Next::Answer(line),
         })
     }
 }
