@@ -214,6 +214,54 @@ fn messages_that_a_full_disk_has_displaced_are_fetched_once_it_has_space() {
     });
 }
 
+#[test]
+fn displaced_batches_of_several_authors_return_for_readers_that_have_stopped_among_them() {
+    for_seeds(|world, rng| {
+        let [collector, members @ ..] =
+            public_room(world, [&[DISK, &["--keep-disk", "16M"]].concat(), DISK, DISK, DISK]);
+        let mut authors = [0, 1, 2].map(|at| Author::new(&members[at], [1500, 1500, 0][at]));
+        world.stop(collector.machine);
+        world.fill_disk(collector.machine, 1 << 20);
+        collector.start(world);
+        let reader = collector.follow(world);
+        let mut stopped = [20, 40, 60].map(|step| (step, collector.follow(world)));
+        for step in 0..150 {
+            let author = &mut authors[rng.usize(..3)];
+            author.publish_burst(world, rng.usize(1..10));
+            author.wait_for_reader(world, &reader);
+            if let Some((_, follower)) = stopped.iter_mut().find(|(last, _)| *last == step) {
+                follower.disconnect(world);
+            }
+        }
+        world.run_for(REPAIR_TIME);
+        let count = stored(world, &members[0]);
+        assert!(stored(world, &collector) < count - 20);
+        world.disk_faults(collector.machine).capacity = None;
+        wait_until_stored(world, &collector, count);
+        for (_, follower) in &mut stopped {
+            follower.resume(world);
+        }
+
+        // The second round reads a database that was rebuilt.
+        for round in 0..2 {
+            let new_reader = collector.follow(world);
+            world.run_for(seconds(5));
+            for follower in stopped.iter().map(|(_, follower)| follower).chain([&reader, &new_reader]) {
+                for author in &authors {
+                    assert_eq!(author.share_of(world, follower), lines(0..author.count), "round {round}");
+                }
+            }
+            if round == 0 {
+                world.stop(collector.machine);
+                damage(world, &collector, b" xxxx", Harm::Any, 6, rng);
+                collector.start(world);
+                collector.follow(world);
+                world.run_for(REPAIR_TIME);
+            }
+        }
+    });
+}
+
 /// Asserts that the collector lacks messages, and that it does not fetch them.
 #[track_caller]
 fn assert_stays_incomplete(world: &mut World, plant: &Plant) {

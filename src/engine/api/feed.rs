@@ -68,6 +68,8 @@ pub(crate) struct Feed {
     pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Whether the disk may have repaired messages that the reader has passed with a gap.
     pub(crate) seeks_repaired: bool,
+    /// Whether the reader is sure to have no unread message before its bookmark, although the disk has repaired some.
+    pub(crate) has_rewound: bool,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) page_token: Arc<()>,
     /// The offset at which the reader fell behind.
@@ -138,6 +140,7 @@ impl Feed {
             is_waiting_for_page: false,
             fruitless_search: None,
             seeks_repaired: true,
+            has_rewound: false,
             page_token: Arc::default(),
             behind_since_offset,
             undelivered_count: 0,

@@ -67,6 +67,9 @@ pub(crate) struct Entry {
     /// The offset of the message in the room's log, and how the message arrived. `None` while it waits for
     /// earlier messages.
     pub(crate) offset: Option<(u64, Origin)>,
+    /// How many of the first offsets may be those of other entries, which the log has before this one. Only a
+    /// batch that the disk has fetched again can lack consecutive offsets of its own.
+    pub(crate) borrowed_offsets: u32,
     /// For a retained value: [`History::serial`](super::History::serial) when the value was stored.
     pub(crate) serial: u32,
     /// For a retained value: the `serial` of the first value of its subject.
@@ -127,6 +130,7 @@ impl Entry {
             arrived: 0,
             offset: None,
             serial: 0,
+            borrowed_offsets: 0,
             first_serial: 0,
         }
     }

@@ -118,6 +118,8 @@ pub(crate) struct Extent {
     pub(crate) awaits_space: bool,
     /// If the room has lost messages: the offset behind all of them.
     pub(crate) lost_until: Option<u64>,
+    /// The offsets among which lost messages return, each in its author's order but not at its former offset.
+    pub(crate) reordered: std::ops::Range<u64>,
     /// Whether damage has destroyed retained values that have not come back yet.
     pub(crate) has_lost_values: bool,
     /// Whether enough messages have arrived to extend the index of subjects.

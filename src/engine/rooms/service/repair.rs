@@ -131,6 +131,18 @@ pub(super) fn take_repaired_query(feed: &mut Feed, shared: &Shared) -> Option<Qu
     })
 }
 
+/// Takes a follower that has stopped among repaired messages back to the first of them, since its unread ones may lie
+/// before its bookmark now. Its cursor skips the others. Returns whether the bookmark has moved.
+pub(super) fn rewind(feed: &mut Feed, shared: &Shared) -> bool {
+    let reordered = shared.log.reordered_offsets(&feed.room);
+    let is_among_them = feed.bookmark.is_some_and(|at| reordered.start < at && at < reordered.end);
+    let rewinds = !mem::replace(&mut feed.has_rewound, true) && feed.is_follower() && is_among_them;
+    if rewinds {
+        feed.bookmark = Some(reordered.start);
+    }
+    rewinds
+}
+
 /// Whether a follower that reads the past has to wait, because lost messages ahead of it may be back in a moment.
 pub(super) fn awaits_repair(feed: &Feed, shared: &Shared) -> bool {
     let room = &feed.room;

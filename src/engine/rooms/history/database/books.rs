@@ -502,6 +502,7 @@ impl Tally {
             needs_search: self.losses.suspect_from.is_some(),
             awaits_space: self.losses.displaced.is_some(),
             lost_until: self.losses.listed_until,
+            reordered: self.losses.reordered(),
             has_lost_values: self.losses.has_lost_values(),
             needs_indexing: self.has_unindexed_block(),
             needs_masking: self.masked_until != ALL_MASKED,

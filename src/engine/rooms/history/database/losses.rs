@@ -3,8 +3,10 @@
 //!
 //! Each cause only notes from which offset on the log is suspect. A search (see `searching.rs`) then lists the
 //! missing messages in the table `lost`, with the offsets to which they return. Exchanges ask for the listed
-//! messages, and each answer shortens the list (see `repairing.rs`), so nothing is fetched in a loop. A message returns to its place in
-//! the log and is not appended, so a reader that has passed the place does not get it again.
+//! messages, and each answer shortens the list (see `repairing.rs`), so nothing is fetched in a loop. A message
+//! returns among the lost offsets and is not appended, so a reader that has passed them does not get it again.
+
+use std::ops::Range;
 
 use super::space::Space;
 use crate::base::model::dating::Steady;
@@ -36,6 +38,11 @@ pub(super) struct Losses {
     /// When the latest value was lost.
     #[prost(sint64, tag = "7")]
     value_lost_at: Steady,
+    /// The offsets that all searches have reserved lie in `reordered_from..reordered_until`.
+    #[prost(uint64, optional, tag = "8")]
+    reordered_from: Option<u64>,
+    #[prost(uint64, tag = "9")]
+    reordered_until: u64,
 }
 
 /// The messages that were evicted because the disk was short of space. They are sought once it has space again.
@@ -54,6 +61,16 @@ pub(super) struct Displaced {
 impl Losses {
     pub(super) fn suspect(&mut self, from: u64) {
         self.suspect_from = Some(self.suspect_from.map_or(from, |earlier| earlier.min(from)));
+    }
+
+    /// Returns the offsets within which the messages of different authors may have changed places.
+    pub(super) fn reordered(&self) -> Range<u64> {
+        self.reordered_from.unwrap_or(0)..self.reordered_until
+    }
+
+    pub(super) fn on_reserved(&mut self, offsets: Range<u64>) {
+        self.reordered_from = Some(self.reordered_from.unwrap_or(u64::MAX).min(offsets.start));
+        self.reordered_until = self.reordered_until.max(offsets.end);
     }
 
     /// Whether the room has to be searched for lost messages.

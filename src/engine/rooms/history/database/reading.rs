@@ -122,8 +122,8 @@ impl View<'_, '_> {
     fn page_at_offset(&self, room: RoomId, from: u64, sieve: Option<&RowSieve<'_>>) -> Result<Found> {
         let from = signed(from);
         // An entry takes one offset for each message (the column `lines`). If `from` is among them, start at that entry.
-        let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
-                    WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
+        let text = "SELECT CASE WHEN turn + lines + min(origin + 4, 0) > ?2 THEN turn ELSE ?2 END \
+                    FROM messages INDEXED BY by_turn WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
         let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
         if let Some(sieve) = sieve {

@@ -124,19 +124,18 @@ impl Writer<'_> {
     /// Puts a lost message back into its place. Any other message is ignored.
     pub(super) fn repair(&mut self, room: RoomId, mut entry: Entry) -> Result<()> {
         let numbers = entry.span().numbers();
-        let Some((listed, first_offset)) =
-            self.listed_before(room, entry.run(), numbers.start.saturating_add(1))?
-        else {
-            return Ok(());
-        };
+        let listed =
+            self.listed_before(room, entry.run(), numbers.end.max(numbers.start.saturating_add(1)))?;
+        let Some((listed, first_offset)) = listed else { return Ok(()) };
         let Some(run) = self.view().run(room, entry.run())? else { return Ok(()) };
         let is_wanted = numbers.end > run.dropped_until[usize::from(!entry.is_chat())];
         let is_stored = self.find(room, entry.time, &entry.id)?.is_some();
         match first_offset {
-            // A batch needs consecutive offsets, or readers would skip the messages between them.
             Some(first_offset) if is_wanted && numbers.end <= listed.end => {
-                let offset =
-                    (first_offset + u64::from(numbers.start.saturating_sub(listed.start)), Origin::Earlier);
+                // The search did not know where batches begin, so it may have divided this one's offsets.
+                entry.borrowed_offsets = listed.start.saturating_sub(numbers.start);
+                let end = first_offset + u64::from(numbers.end - listed.start);
+                let offset = (end.saturating_sub(entry.messages.into()), Origin::Earlier);
                 entry.offset = Some(offset);
                 if !is_stored {
                     self.add_version(room, &entry)?;

@@ -9,7 +9,8 @@
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
 //! | `version` | The version of a retained value. For an edited or deleted message, the negative of its revision. |
-//! | `turn` | The offset of the message in the room's log, or null. |
+//! | `turn` | The offset of the message in the room's log, or null. For a batch, the first that is its own. |
+//! | `origin` | How the message arrived. Below -4, the difference is [`Entry::borrowed_offsets`]. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
 //!
 //! The column `data` has the envelope, and `said` is when the author wrote it.
@@ -148,9 +149,12 @@ pub(super) fn origin_column(origin: Origin) -> i64 {
         Origin::Gossip => -1,
         Origin::Recovered => -2,
         Origin::Configuration => -3,
-        Origin::Earlier => -4,
+        Origin::Earlier => EARLIER,
     }
 }
+
+/// The column `origin` of [`Origin::Earlier`]. Queries count a row's own offsets as `lines + min(origin + 4, 0)`.
+const EARLIER: i64 = -4;
 
 fn origin_of(column: i64) -> Origin {
     match column {
@@ -283,6 +287,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
     };
     let is_of_this_start = integer(Column::Start)? == current_start;
     let origin = if is_of_this_start { origin_of(integer(Column::Origin)?) } else { Origin::Earlier };
+    let borrowed_offsets = u32::try_from(EARLIER.saturating_sub(integer(Column::Origin)?)).unwrap_or(0);
     let subject = integer(Column::Subject)? as u64;
     let version = integer(Column::Version)?;
     // Only a message that is not retained can have a revision.
@@ -308,7 +313,9 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
             is_shown_time_trusted: integer(Column::Dated)? != 0,
         },
         arrived: integer(Column::Arrived)?,
-        offset: integer(Column::Turn).map(|offset| (offset as u64, origin)),
+        offset: integer(Column::Turn)
+            .map(|offset| ((offset as u64).saturating_sub(borrowed_offsets.into()), origin)),
+        borrowed_offsets,
         serial: 0,
         first_serial: 0,
     })

@@ -80,13 +80,17 @@ impl Writer<'_> {
         let mut holes = self.view().holes(room, from)?;
         let mut free = self.view().free_offsets(room, from)?;
         for (run, numbers, offset) in reserve(&mut holes, &mut free, from) {
-            if offset.is_none_or(|offset| offset + u64::from(numbers.end - numbers.start) > deferred_until) {
+            let offsets = offset.map(|offset| offset..offset + u64::from(numbers.end - numbers.start));
+            if offsets.as_ref().is_none_or(|offsets| offsets.end > deferred_until) {
                 match self.make_space(0) {
                     // A history that has no space for the list has none for the messages either.
                     Err(Failure::DiskFull | Failure::BoundReached) => break,
                     result => result?,
                 }
                 self.list(room, run, numbers, offset)?;
+                if let Some(offsets) = offsets {
+                    self.metadata.tally_mut(room).losses.on_reserved(offsets);
+                }
             }
         }
         Ok(())
@@ -123,8 +127,9 @@ impl View<'_, '_> {
     /// Returns a run's messages in the log from the offset `from` on, and the last one before, sorted by number.
     fn stored_stretches(&self, room: RoomId, run: &Run, from: u64) -> Result<Vec<Stretch>> {
         // The index `by_number` lacks the rows without an envelope, such as those of ignored messages.
-        let text = "SELECT number, lines, turn FROM messages INDEXED BY by_share WHERE room = ? AND share = ? \
-                    AND time >= ? AND time <= ? AND run = ? AND turn IS NOT NULL ORDER BY time DESC";
+        let text = "SELECT number, lines, turn, lines + min(origin + 4, 0) FROM messages INDEXED BY by_share \
+                    WHERE room = ? AND share = ? AND time >= ? \
+                    AND time <= ? AND run = ? AND turn IS NOT NULL ORDER BY time DESC";
         let (author, id) = run.id();
         let earliest = time_column(Timestamp::before_run(id));
         let mut stretches = Vec::<Stretch>::new();
@@ -133,7 +138,7 @@ impl View<'_, '_> {
                 text,
                 &[&room, &share, &earliest, &time_column(run.time), &(id as i64)],
                 &mut |row| {
-                    let [number, count, offset] = numbers_of(row)?.map(i64::unsigned_abs);
+                    let [number, count, offset, width] = numbers_of(row)?.map(i64::unsigned_abs);
                     let numbers = number as u32..number.saturating_add(count) as u32;
                     match stretches.last_mut() {
                         Some(later) if later.numbers.start == numbers.end => {
@@ -141,7 +146,7 @@ impl View<'_, '_> {
                             later.offsets.start = offset;
                         }
                         _ => {
-                            stretches.push(Stretch { numbers, offsets: offset..offset.saturating_add(count) })
+                            stretches.push(Stretch { numbers, offsets: offset..offset.saturating_add(width) })
                         }
                     }
                     Ok(offset >= from)
@@ -159,7 +164,8 @@ impl View<'_, '_> {
     fn free_offsets(&self, room: RoomId, from: u64) -> Result<Vec<Range<u64>>> {
         let mut free = Vec::new();
         let mut until = self.metadata.tally(room).log_length;
-        let text = "SELECT turn, lines FROM messages INDEXED BY by_turn WHERE room = ? AND turn < ? ORDER BY turn DESC";
+        let text = "SELECT turn, lines + min(origin + 4, 0) FROM messages INDEXED BY by_turn \
+                    WHERE room = ? AND turn < ? ORDER BY turn DESC";
         self.sql.each(text, &[&room, &signed(until)], &mut |row| {
             let [offset, count] = numbers_of(row)?.map(i64::unsigned_abs);
             let end = from.max(offset.saturating_add(count));

@@ -300,8 +300,9 @@ fn seq_ranges(room: RoomId, block: i64) -> impl Iterator<Item = [i64; 2]> {
 /// Returns the subjects under which to list a message, or `None` if every reader has to read it.
 fn subjects_of(entry: &Entry, codec: &dyn Codec) -> Option<Vec<String>> {
     let data = entry.data.as_ref()?;
-    if entry.place.run == 0 {
-        // A cursor cannot pass an unnumbered message unseen. It may also have arrived before its key.
+    if entry.place.run == 0 || entry.borrowed_offsets > 0 {
+        // A cursor cannot pass an unnumbered message unseen. It may also have arrived before its key. And a stub
+        // would have wrong offsets if some are borrowed.
         None
     } else if entry.is_chat() && !entry.is_large {
         // Of the class `Chat`, only attachments have a subject.

@@ -185,6 +185,7 @@ impl<'sql> Writer<'sql> {
         let Entry { place, said, arrived, .. } = entry;
         let start = self.metadata.globals.start_number;
         let shown = signed(entry.shown_ms());
+        let borrowed = i64::from(entry.borrowed_offsets);
         let (wall, subject) = self.store_subject(room, entry.subject)?;
         // The values are in the order of the columns in `schema.sql`.
         let values = rusqlite::params![
@@ -207,8 +208,8 @@ impl<'sql> Writer<'sql> {
             if said.is_exact { start } else { 0 },
             said.is_shown_time_trusted,
             arrived,
-            entry.offset.map(|(offset, _)| signed(offset)),
-            entry.offset.map_or(0, |(_, origin)| origin_column(origin)),
+            entry.offset.map(|(offset, _)| signed(offset) + borrowed),
+            entry.offset.map_or(0, |(_, origin)| origin_column(origin) - borrowed),
             start,
             version_column(entry),
             entry.data.as_deref(),

@@ -49,7 +49,7 @@ use crate::{
             service::{
                 presentation::present,
                 privacy::decode_batch,
-                repair::{awaits_repair, take_repaired_query},
+                repair::{awaits_repair, rewind, take_repaired_query},
                 shared::Shared,
             },
         },
@@ -214,8 +214,12 @@ impl Readers {
         if features::HISTORY.is_built && awaits_repair(feed, shared) {
             self.pages.retain(|page| !page.is_for(feed));
             feed.seeks_repaired = true;
+            feed.has_rewound = false;
             feed.is_paused = true;
             return Next::Later;
+        }
+        if features::HISTORY.is_built && rewind(feed, shared) {
+            self.pages.retain(|page| !page.is_for(feed));
         }
         // The page of a paused detour is outdated if late messages were appended during the pause.
         let is_outdated = |page: &Page| {
@@ -255,8 +259,11 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
         // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
         let mut next = from;
         let mut count = 0;
+        // It has repaired messages at their former offsets, and a reader must not change between the two orders.
+        let is_repaired = !shared.log.wants_lost_messages(&feed.room);
+        let reordered = shared.log.reordered_offsets(&feed.room);
         for entry in &found.entries {
-            if !entry.offsets().contains(&next) {
+            if !entry.offsets().contains(&next) || (is_repaired && reordered.contains(&next)) {
                 break;
             }
             next = entry.offsets().end;

@@ -1,6 +1,6 @@
 //! The part of `RoomLog` that knows what the disk has lost, and gives fetched messages back to it.
 
-use std::time::Instant;
+use std::{ops::Range, time::Instant};
 
 use super::RoomLog;
 use crate::{
@@ -34,6 +34,11 @@ impl RoomLog {
     pub(crate) fn is_repairing(&self, room: &Room, offset: u64) -> bool {
         self.store().is_some_and(|store| store.repair_deadline.is_some())
             && self.stored_extent(room).is_some_and(|extent| extent.lost_until > Some(offset))
+    }
+
+    /// Returns the offsets among which repairs may have moved the messages of different authors.
+    pub(crate) fn reordered_offsets(&self, room: &Room) -> Range<u64> {
+        self.stored_extent(room).map_or(0..0, |extent| extent.reordered.clone())
     }
 
     /// Returns a room that has to be compared with its neighbours from the start, because the disk has lost some of it.
