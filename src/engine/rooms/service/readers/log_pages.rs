@@ -48,7 +48,9 @@ impl Rooms {
 
 /// Builds a page from the entries that its query has found. The page covers at least one offset.
 fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> LogPage {
-    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole: false };
+    // Among repaired messages, the wanted ones may have moved to other offsets.
+    let has_hole = shared.log.reordered_offsets(room).contains(&wanted.start);
+    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole };
     let mut has_more = found.continues_at.is_some();
     let mut bytes = 0;
     for entry in found.entries.iter().filter(|entry| entry.offsets().end > wanted.start) {
