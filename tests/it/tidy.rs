@@ -96,8 +96,10 @@ fn no_source_has_unfinished_code() {
 /// The tests link a complete SQLite, whereas the packages are built with `cross/sqlite-flags`.
 #[test]
 fn no_query_uses_what_the_packages_leave_out_of_sqlite() {
+    let left_out =
+        "CAST(|CAST (| UNION | EXCEPT | INTERSECT |ALTER |ANALYZE|REINDEX|VIRTUAL |CURRENT_|FROM pragma_";
     for (path, _) in sources(&["src/engine/rooms/history/database"]) {
-        for word in ["CAST(", "CAST (", " UNION ", " EXCEPT ", " INTERSECT "] {
+        for word in left_out.split('|') {
             assert!(!read(&path).contains(word), "{path} contains {word}");
         }
     }
