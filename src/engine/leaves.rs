@@ -23,6 +23,7 @@ mod listing;
 mod numbering;
 mod pump;
 mod registry;
+mod returns;
 mod storing;
 #[cfg(test)]
 mod tests;
@@ -114,11 +115,13 @@ impl Leaves {
         let faults: &FaultList = &node.faults;
         let [leaves_path, hub_path] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
+        let mut links = Links::new(faults, now);
+        links.returns.max_payload_bytes = node.largest_value();
         // The protocol accepts no calls (`false`) until `poll` offers it.
         Leaves {
             hub: Hub::new(Registry::open(leaves_path.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub_path.as_deref(), faults), faults, now),
-            links: Links::new(faults, now),
+            links,
             protocol: Protocol::new(streams, wire::PROTOCOL, CONCURRENT_GREETINGS, false),
             streams: streams.clone(),
             pumps: Pumps::new(node.internal(), sender),

@@ -7,9 +7,10 @@ use libp2p::PeerId;
 
 use super::{
     Message, Nick, Timestamp,
-    cursor::{Author, SequenceNumber},
+    cursor::{Author, SequenceNumber, SourceRange},
     dating::{Dating, Steady},
 };
+use crate::base::features;
 
 /// A batch of messages from one author, or only an announcement of the author's next sequence number.
 #[derive(Clone, Debug)]
@@ -42,6 +43,18 @@ pub(crate) struct Batch {
     pub(crate) standing: Standing,
     /// The envelope's field of that name. It is empty unless the messages have crossed between a hub and a leaf.
     pub(crate) provenance: Box<[u8]>,
+    /// One for each payload of `message`, once a batch with a provenance is prepared for readers.
+    pub(crate) crossings: Vec<Crossing>,
+}
+
+/// What a cursor needs to know of a message that has crossed between a hub and a leaf.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Crossing {
+    /// The message's index in its envelope, whose repeats may be hidden.
+    pub(crate) index: u32,
+    /// The message's source, with the numbers before it that the same epoch has brought to this node. `None` if
+    /// the message has no number.
+    pub(crate) source: Option<SourceRange>,
 }
 
 /// How a retained message ranks against the others of its subject at the time when a reader gets it. As in
@@ -119,6 +132,7 @@ impl Batch {
             pause: None,
             standing: Standing::default(),
             provenance: Box::default(),
+            crossings: Vec::new(),
             // A run's ID is the timestamp of its beginning, whose upper 48 bits are milliseconds.
             run_age: time.ms().saturating_sub(place.run >> 16).cast_signed(),
         }
@@ -154,6 +168,11 @@ impl Batch {
     /// Whether the batch belongs to the series of an MQTT server.
     pub(crate) fn is_of_series(&self) -> bool {
         self.message.as_ref().is_some_and(|message| message.content.is_of_series())
+    }
+
+    /// Returns the crossing of the payload at `index` of the batch's message.
+    pub(crate) fn crossing(&self, index: usize) -> Option<Crossing> {
+        if features::LEAVES.is_built { self.crossings.get(index).copied() } else { None }
     }
 
     pub(crate) fn is_own(&self) -> bool {

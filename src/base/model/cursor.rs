@@ -8,10 +8,11 @@
 //! first number are a tag: 0 for a position or a floor, 1 for a mark, 2 for a beginning and 3 for a range:
 //!
 //! ```text
-//! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
+//! cursor    = start (position | floor | mark | sources | beginning | range)*   separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
 //! floor     = author.0.run+2^63.next                   the reader has read at least this far in a run without a position
 //! mark      = log+1.0.offset.0
+//! sources   = 1.2^32*first+epoch.run.last              passed messages from across a leaf's link
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! range     = author+3.2*first+gap.run.end             skipped messages; a position ends the earlier ranges of its author
 //! ```
@@ -19,15 +20,20 @@
 mod floors;
 pub(crate) mod saved;
 mod skipped;
+mod sources;
 
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 pub(crate) use warren_gossip::internal::spans::SequenceNumber;
 
-use self::floors::Floors;
-pub(crate) use self::skipped::{Skipped, SkippedRange};
+use self::{floors::Floors, sources::PassedSources};
+pub(crate) use self::{
+    skipped::{Skipped, SkippedRange},
+    sources::SourceRange,
+};
 use super::{Timestamp, dating::Steady, limits, redaction::excerpt};
+use crate::base::features;
 
 /// While a cursor has fewer positions than this in total, one author may have more than
 /// [`limits::CURSOR_RUNS`] positions. The other three quarters of the cursor stay free for other authors.
@@ -72,6 +78,8 @@ pub(crate) struct Step {
     pub(crate) skipped: Skipped,
     /// Whether the reader has already received a later message of the author, or a gap for this message.
     pub(crate) is_late: bool,
+    /// Set if the message has crossed a leaf's link. The range ends with that message.
+    pub(crate) source: Option<SourceRange>,
 }
 
 /// A point in a node's order of delivery.
@@ -119,6 +127,8 @@ pub(crate) struct Cursor {
     pub(crate) wants_late: bool,
     /// The messages that the reader has passed without reading them.
     pub(crate) skipped: Skipped,
+    /// The messages from across a leaf's link that the reader has passed.
+    pub(crate) sources: PassedSources,
 }
 
 /// The error for an invalid word in a cursor's text.
@@ -149,7 +159,8 @@ impl Cursor {
         Cursor { start, ..Cursor::default() }
     }
 
-    /// Parses a cursor's text, and calls `visit` for each word other than the start and the floors.
+    /// Parses a cursor's text, and calls `visit` for each word other than the start, the floors and the
+    /// sources.
     fn read(text: &str, visit: &mut dyn FnMut(Position)) -> Result<Self, CursorError> {
         let mut words = text.split_whitespace();
         let start = words.next().unwrap_or_default();
@@ -162,6 +173,10 @@ impl Cursor {
                 floors::from_word(position).filter(|floor| floor.author & TAG_MASK == POSITION_TAG)
             {
                 cursor.floors.insert(floor);
+                continue;
+            }
+            if features::LEAVES.is_built && author == MARK_TAG {
+                cursor.sources.insert(SourceRange::from_word(position));
                 continue;
             }
             visit(position);
@@ -269,13 +284,18 @@ impl Cursor {
 
     /// Returns the update with which a client advances its copy of this cursor to `position`.
     pub(crate) fn step_to(&self, position: Position, is_late: bool) -> Step {
-        Step { position, skipped: self.skipped.of_author(position.author), is_late }
+        Step { position, skipped: self.skipped.of_author(position.author), is_late, source: None }
     }
 
     /// Applies the update of an event that the client has handled.
     pub(crate) fn apply_step(&mut self, step: &Step, now: Timestamp) {
         self.advance(step.position, now);
         self.skipped.set(step.position.author, &step.skipped);
+        if features::LEAVES.is_built
+            && let Some(source) = step.source
+        {
+            self.sources.insert(source);
+        }
     }
 
     /// Records that a message was read.
@@ -344,6 +364,11 @@ impl fmt::Display for Position {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.position.fmt(f)?;
+        if features::LEAVES.is_built
+            && let Some(source) = self.source
+        {
+            source.fmt(f)?;
+        }
         self.skipped.fmt(f)
     }
 }
@@ -356,9 +381,16 @@ impl fmt::Display for Cursor {
             write!(f, " {}", Position::new(log | BEGINNING_TAG, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
-        // Floors get only the space that the positions leave, so that the text stays within `CURSOR_CHARS`.
-        for floor in self.floors.words(limits::CURSOR_AUTHORS.saturating_sub(self.positions.len())) {
+        // Floors and sources get only the space that is left, so that the text stays within `CURSOR_CHARS`.
+        let mut free_words = limits::CURSOR_AUTHORS.saturating_sub(self.positions.len());
+        for floor in self.floors.words(free_words) {
             write!(f, " {floor}")?;
+            free_words -= 1;
+        }
+        if features::LEAVES.is_built {
+            for source in self.sources.latest(free_words + self.skipped.free_count()) {
+                source.fmt(f)?;
+            }
         }
         self.positions.iter().try_for_each(|position| write!(f, " {position}"))?;
         self.skipped.fmt(f)

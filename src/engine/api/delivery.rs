@@ -17,7 +17,7 @@ use crate::base::{
     model::{
         Message, Room, Timestamp,
         batch::{Appended, Batch},
-        cursor::{Author, Position, Step},
+        cursor::{Author, Position, SourceRange, Step},
     },
 };
 
@@ -52,11 +52,12 @@ pub(crate) struct Cache<'a> {
 /// The event for one message of a batch.
 pub(super) struct MessageEvent {
     pub(super) event: Arc<Event>,
-    /// How many message numbers the event uses. A batch's first event also uses those of hidden repeats, and a
-    /// batch that cannot be unpacked has only one event.
+    /// How many message numbers the event uses. It also uses those of the hidden repeats before it, and a batch
+    /// that cannot be unpacked has only one event.
     pub(super) messages: u32,
     /// How many messages of the batch follow.
     pub(super) messages_after: u32,
+    pub(super) source: Option<SourceRange>,
 }
 
 impl<'a> Delivery<'a> {
@@ -94,23 +95,25 @@ impl<'a> Delivery<'a> {
             && message.content.batch().is_some()
         {
             let mut messages_after = batch.messages;
-            let mut hidden_count = batch.messages.saturating_sub(message.content.messages());
             message.unpack(&mut |single| {
+                let crossing = batch.crossing(events.len());
                 // `unpack` passes on the batch itself if it has no valid payload.
-                let messages = if single.content.batch().is_some() {
-                    batch.messages
-                } else {
-                    1 + std::mem::take(&mut hidden_count)
+                let messages = match crossing {
+                    _ if single.content.batch().is_some() => batch.messages,
+                    Some(crossing) => crossing.index + 1 - (batch.messages - messages_after),
+                    None => 1,
                 };
                 messages_after -= messages;
                 events.push(MessageEvent {
                     event: Arc::new(event_of(single, batch.origin)),
                     messages,
                     messages_after,
+                    source: crossing.and_then(|crossing| crossing.source),
                 });
             });
         } else if let Some(event) = self.event() {
-            events.push(MessageEvent { event, messages: 1, messages_after: 0 });
+            let source = batch.crossing(0).and_then(|crossing| crossing.source);
+            events.push(MessageEvent { event, messages: 1, messages_after: 0, source });
         }
         events
     }

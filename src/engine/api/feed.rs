@@ -735,43 +735,67 @@ impl Feed {
     /// Queues the messages of a batch that the follower has not read, and that pass its filter. `last`
     /// describes the batch's last message.
     fn queue_unread_messages(
-        &self,
+        &mut self,
         delivery: &mut Delivery<'_>,
         last: &MessageInfo,
         is_late: bool,
         queue: &mut Queue,
     ) {
         let batch = delivery.batch();
-        let is_unread = |end: Position| self.wants(&MessageInfo { end, ..*last });
-        let step_to = |end: Position| self.cursor.step_to(end, is_late);
+        let last_step = || self.cursor.step_to(last.end, is_late);
         let coverage = self.filter().map_or(Coverage::AllMessages, |filter| delivery.coverage_by(filter));
-        // If the first message of a batch is unread, all its messages are.
-        let stays_whole = queue.takes_whole_batches() && is_unread(last.end.before(batch.messages - 1));
+        // If the first message of a batch is unread, all its messages are, unless they have crossed a link.
+        let stays_whole = queue.takes_whole_batches()
+            && batch.crossing(0).is_none()
+            && self.wants(&MessageInfo { end: last.end.before(batch.messages - 1), ..*last });
         match coverage {
-            Coverage::NoMessages => self.record_rejected(delivery, step_to(last.end), batch.messages, queue),
+            Coverage::NoMessages => self.record_rejected(delivery, last_step(), batch.messages, queue),
             Coverage::AllMessages if stays_whole => {
                 if let Some(event) = delivery.event() {
-                    queue.push_at(event, Some(step_to(last.end)));
+                    queue.push_at(event, Some(last_step()));
                 }
             }
             Coverage::AllMessages | Coverage::SomeMessages => {
                 for message in delivery.message_events().iter() {
                     let end = last.end.before(message.messages_after);
-                    if is_unread(end) {
-                        self.queue_message(delivery, message, step_to(end), queue);
+                    if self.wants(&MessageInfo { end, ..*last }) {
+                        let step = self.cursor.step_to(end, is_late);
+                        self.queue_message(delivery, message, step, queue);
                     }
                 }
             }
         }
     }
 
-    /// Queues the event for one message of a batch, unless the filter rejects it.
-    fn queue_message(&self, delivery: &Delivery<'_>, message: &MessageEvent, step: Step, queue: &mut Queue) {
-        if self.filter().is_none_or(|filter| filter.accepts(&message.event)) {
-            queue.push_at(message.event.clone(), Some(step));
-        } else {
-            self.record_rejected(delivery, step, message.messages, queue);
+    /// Queues the event for one message of a batch, unless the filter rejects it or the reader has had it.
+    fn queue_message(
+        &mut self,
+        delivery: &Delivery<'_>,
+        message: &MessageEvent,
+        mut step: Step,
+        queue: &mut Queue,
+    ) {
+        let is_accepted = self.filter().is_none_or(|filter| filter.accepts(&message.event));
+        let source = if features::LEAVES.is_built { message.source } else { None };
+        let is_repeat = source.is_some_and(|source| self.cursor.sources.has_copy_of(source));
+        if is_accepted && !is_repeat {
+            if let Some(source) = source {
+                step.is_late |= self.cursor.sources.has_overtaken(source);
+                step.source = Some(source);
+                self.cursor.sources.insert(source);
+            }
+            return queue.push_at(message.event.clone(), Some(step));
         }
+        // A reader that resumes gets the retained messages again, and may have got an older one of the subject.
+        if features::LEAVES.is_built
+            && is_accepted
+            && self.wants_retained()
+            && delivery.batch().is_current_value()
+            && let Some(value) = &delivery.batch().message
+        {
+            queue.push_at(Arc::new(event_of(value, Origin::Earlier)), None);
+        }
+        self.record_rejected(delivery, step, message.messages, queue);
     }
 
     /// Queues late messages that a follower's cursor lists as skipped. Each message shrinks a skipped range,

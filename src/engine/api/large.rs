@@ -21,7 +21,7 @@ use crate::{
         hash::sha256,
         model::{
             Content, Data, Invitation, Room,
-            large::{ATTACHMENT, Large},
+            large::{ATTACHMENT, Large, PayloadId},
             limits::TEXT_BYTES,
             recovery_code::{CodeGuard, Scanner},
         },
@@ -137,6 +137,26 @@ impl Handle {
         })
     }
 
+    /// Stores the plaintext of a large payload from another node, so that the same reference is valid here. Returns
+    /// `None` if the bytes do not match the reference. For `retained_subject`, see [`PayloadCommand::Hold`].
+    pub(crate) async fn store_copy(
+        &self,
+        room: &Room,
+        large: &Large,
+        bytes: Vec<u8>,
+        retained_subject: u64,
+    ) -> Result<Option<LargePayload>, Refusal> {
+        let checks_for_secrets = false;
+        let payload = seal(bytes, large.key, checks_for_secrets).await?;
+        if payload.pieces.id != large.id() {
+            return Ok(None);
+        }
+        let payload =
+            self.request_payload(PayloadCommand::Hold(room.clone(), payload, retained_subject)).await?;
+        self.request_payload(PayloadCommand::Store(room.clone(), payload.clone())).await?;
+        Ok(Some(payload))
+    }
+
     /// Converts the payload of a sending command to a large payload that the node holds, and returns
     /// what remains to be published. This runs in the client's own task, so that no other client waits for it.
     pub(super) fn hold_as_payload(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
@@ -182,25 +202,9 @@ impl Handle {
                 reject_recovery_code(&data.bytes).await?;
             }
             let key = if is_private { Some(cipher::key()?) } else { None };
-            let mut bytes = std::mem::take(&mut data.bytes);
-            let mut hashes = Vec::new();
-            bytes.shrink_to_fit();
-            for (number, piece) in bytes.chunks_mut(PAYLOAD_PIECE_BYTES).enumerate() {
-                let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not
-                // detected.
-                if checks_for_secrets && Invitation::has_secret(text) {
-                    return Err(Refusal::Publish(
-                        "it has an invitation to a private room, and this room is public".into(),
-                    ));
-                }
-                cipher::apply(key.as_ref(), number, piece);
-                hashes.extend_from_slice(&sha256(piece));
-                future::yield_now().await;
-            }
-            let large = Large { size: bytes.len(), hash: sha256(&hashes), media_type, name, key };
-            let payload =
-                LargePayload { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
+            let payload = seal(std::mem::take(&mut data.bytes), key, checks_for_secrets).await?;
+            let PayloadId { size, hash } = payload.pieces.id;
+            let large = Large { size, hash, media_type, name, key };
             let subject_hash = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
             let payload =
@@ -216,6 +220,30 @@ impl Handle {
         self.requests.send(command, mode, answer).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
+}
+
+/// Encrypts and hashes the pieces of a large payload.
+async fn seal(
+    mut bytes: Vec<u8>,
+    key: Option<[u8; 32]>,
+    checks_for_secrets: bool,
+) -> Result<LargePayload, Refusal> {
+    let mut hashes = Vec::new();
+    bytes.shrink_to_fit();
+    for (number, piece) in bytes.chunks_mut(PAYLOAD_PIECE_BYTES).enumerate() {
+        let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not detected.
+        if checks_for_secrets && Invitation::has_secret(text) {
+            return Err(Refusal::Publish(
+                "it has an invitation to a private room, and this room is public".into(),
+            ));
+        }
+        cipher::apply(key.as_ref(), number, piece);
+        hashes.extend_from_slice(&sha256(piece));
+        future::yield_now().await;
+    }
+    let id = PayloadId { size: bytes.len(), hash: sha256(&hashes) };
+    Ok(LargePayload { pieces: Arc::new(Pieces { id, hashes, bytes, file: None }), key })
 }
 
 /// Cleans an attachment. That reads all of it, which takes a router a while, so it runs on a thread.

@@ -52,7 +52,7 @@ pub(crate) fn stream(input: &[u8]) -> bool {
         assert!(
             scopes.contains(&leaf::scope(&message.subject))
                 && message.subject.parse::<Subject>().is_ok()
-                && message.large.is_empty()
+                && (message.large.is_empty() || message.voucher.is_some())
         );
     }
     is_enrolled || !messages.is_empty()

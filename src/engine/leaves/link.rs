@@ -93,7 +93,7 @@ struct SendState {
     handover: Option<Handover>,
     /// The offsets that are still to be searched for settings that a renamed leaf or a restored hub lacks.
     setting_search_range: Option<Range<u64>>,
-    /// At a leaf: the epoch of the hub that gets those settings.
+    /// At a leaf: the epoch of the hub that gets those settings, or 0 if it may need them again.
     hub_epoch: Epoch,
     /// At a leaf: the faults that the hub knows of.
     reported_faults: FaultKinds,
@@ -141,6 +141,10 @@ struct ReceiveState {
     missed: Vec<u64>,
     /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
     gaps: u32,
+    /// See [`Frame::holds_offer`].
+    holds_offer: bool,
+    /// The [`Frame::wanted`] of the next frame.
+    wanted: Option<Box<BridgedMessage>>,
 }
 
 /// A received message that waits for a round.
@@ -260,6 +264,16 @@ impl Link {
         }
     }
 
+    /// Notes that this hub needs the large payload of a setting that the leaf has returned.
+    pub(super) fn hold_offer(&mut self) {
+        self.receiving.holds_offer = true;
+    }
+
+    /// Asks the leaf to return a setting again, with its large payload.
+    pub(super) fn ask_for_payload(&mut self, setting: BridgedMessage) {
+        self.receiving.wanted = Some(Box::new(setting));
+    }
+
     /// Returns the log offset at which the link continues reading.
     pub(super) fn offset(&self) -> u64 {
         self.sending.offset
@@ -316,6 +330,16 @@ impl Link {
         }
         if frame.is_probe {
             self.on_probe(bridge)?;
+        }
+        if frame.holds_offer {
+            self.sending.hub_epoch = 0;
+        }
+        if let Some(setting) = frame.wanted
+            && self.far_end.is_hub()
+        {
+            let end = self.sending.offset;
+            self.sending.unsent.push_back(BridgedMessage { end, has_payload: true, ..*setting });
+            self.await_offset(end);
         }
         let delay_ms = match (&mut self.receiving.transit, frame.clock_ms) {
             (Some(transit), Some(hub_clock)) => transit.delay_ms(hub_clock, now),
@@ -383,18 +407,14 @@ impl Link {
         if message.lost.is_none() {
             message.subject = self.far_end.subject_in_room(&message)?;
             let fits = message.subject.len() + message.bytes.len() <= TEXT_BYTES;
-            // Only a hub may send large payloads.
-            let is_payload_allowed = message.large.is_empty() || self.far_end.is_hub();
+            // A leaf can only return large payloads.
+            let is_payload_allowed =
+                message.large.is_empty() || self.far_end.is_hub() || !message.is_reading();
             if fits && is_payload_allowed && message.subject.parse::<Subject>().is_ok() {
                 return Some(message);
             }
         }
-        let lost = message.lost.unwrap_or(1);
-        Some(BridgedMessage {
-            subject: self.far_end.gap_subject(),
-            bytes: lost.to_string().into(),
-            ..BridgedMessage::gap(lost, message.end)
-        })
+        Some(self.far_end.gap(message.lost.unwrap_or(1), message.end))
     }
 
     /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
@@ -453,7 +473,7 @@ impl Link {
         profile: &[u8],
         now: Instant,
     ) -> Read {
-        let mut frame = Frame::default();
+        let mut frame = Frame { wanted: self.receiving.wanted.take(), ..Frame::default() };
         let read = self.fill_frame(&mut frame, bridge);
         let Link { far_end, sending, receiving, .. } = self;
         if sending.in_flight.is_empty() && sending.unsent.is_empty() {
@@ -483,6 +503,7 @@ impl Link {
         }
         if receiving.acknowledgement_due.take_if(|due| *due <= now || receiving.is_urgent).is_some() {
             frame.acknowledged_count = mem::take(&mut receiving.unacknowledged_count);
+            frame.holds_offer = receiving.holds_offer;
             if far_end.is_hub()
                 && let Some(progress) = bridge.link_progress(far_end)
             {

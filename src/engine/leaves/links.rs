@@ -21,6 +21,7 @@ use super::{
     fault_kinds::FaultKinds,
     limits,
     link::Link,
+    returns::Returns,
     wire::{Frame, Greeting},
 };
 use crate::{
@@ -40,7 +41,7 @@ use crate::{
     },
     engine::{
         api::{Answer, LargePayload, Refusal},
-        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, LinkProgress, Outcome, Read},
+        rooms::{Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read},
     },
 };
 
@@ -91,6 +92,8 @@ pub(crate) struct Links {
     due: Option<Instant>,
     /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
     rate_buckets: FlatMap<PeerId, Bucket>,
+    /// At a restored hub: the large payloads that leaves have to return.
+    pub(super) returns: Returns,
     /// This node's faults.
     faults: FaultList,
     /// At a leaf: its active faults.
@@ -147,6 +150,7 @@ impl Links {
             clock_due: None,
             due: None,
             rate_buckets: FlatMap::default(),
+            returns: Returns::default(),
             faults: faults.clone(),
             own_faults: FaultKinds::default(),
             leaf_faults: FlatMap::default(),
@@ -240,10 +244,13 @@ impl Links {
         progress.on_linked(greeting.stored(), greeting.stored_gaps, log);
         let LinkProgress { is_renamed, stored_gaps, hub_epoch, .. } = *progress;
         // The log ID 0 means that there is no mark yet.
-        if progress.received().log == 0 {
+        let is_first_link = progress.received().log == 0;
+        if is_first_link {
             progress.set_received(Mark { log: greeting.log, offset: 0 });
         }
         if !far_end.is_hub() {
+            progress.has_partial_record |=
+                greeting.is_diskless || (is_first_link && greeting.stored_log != 0);
             progress.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
         let missed = progress.missed.clone();
@@ -329,6 +336,11 @@ impl Links {
             }
             self.leaf_profiles.insert(peer, profile);
         }
+        if let Some((frame, _)) = &frame
+            && !link.far_end.is_hub()
+        {
+            self.returns.on_frame(peer, link, frame, bridge);
+        }
         // The link ends with its stream, or if the far end violates the protocol.
         let is_alive =
             frame.is_some_and(|(frame, payloads)| link.on_frame(frame, payloads, bridge).is_some());
@@ -388,6 +400,9 @@ impl Links {
             self.ready = self.links.keys().copied().collect();
         }
         self.end_recording();
+        if let Some(leaf) = self.returns.poll(&mut self.links, bridge, now) {
+            self.ready.insert(leaf);
+        }
         self.poll_links(bridge, now);
         self.begin_recording(bridge, now);
         // To stage is to hand a round's messages to the rooms, which store and then publish them.
@@ -399,8 +414,9 @@ impl Links {
         let can_request_page = !self.page_queue.is_empty() && !bridge.awaits_page();
         let has_work = has_round_ended || !self.ready.is_empty() || can_request_page;
         let round_due = if bridge.can_stage() { self.round_due } else { None };
-        self.due =
-            [has_work.then_some(now), round_due, self.sweep_due, self.clock_due].into_iter().flatten().min();
+        let turn_due = self.returns.next_timeout();
+        let timeouts = [has_work.then_some(now), round_due, self.sweep_due, self.clock_due, turn_due];
+        self.due = timeouts.into_iter().flatten().min();
     }
 
     /// Starts one commit for all links of one room that wait to be recorded.
@@ -591,11 +607,7 @@ fn limit_retained(
     if unretained_count > 0
         && let Some((last, written_at_ms)) = messages.last()
     {
-        let gap = BridgedMessage {
-            subject: far_end.gap_subject(),
-            bytes: unretained_count.to_string().into(),
-            ..BridgedMessage::gap(unretained_count, last.end)
-        };
+        let gap = far_end.gap(unretained_count, last.end);
         messages.push((gap, *written_at_ms));
         bridge.on_value_dropped(&far_end.room);
         let why = format!(

@@ -1,7 +1,7 @@
 //! The task of a link, which moves frames between the link's stream and the node's loop.
 //!
-//! The task also transfers large payloads, which only a hub sends. A frame has just a reference to such a
-//! payload, whose bytes follow the frame in pieces.
+//! The task also transfers large payloads. A frame has just a reference to such a payload, whose bytes follow
+//! the frame in pieces. A leaf sends only those that a restored hub [asks for](super::returns).
 
 use std::{io, sync::Arc};
 
@@ -21,12 +21,12 @@ use super::{
 use crate::{
     base::{
         logs,
-        model::{Data, Room, large::Large},
+        model::{Room, Subject, large::Large},
         mutex::Mutex,
         timeout::io_timeout,
     },
     engine::{
-        api::{Command, Handle, LargePayload, Refusal},
+        api::{Handle, LargePayload, Refusal},
         limits::PAYLOAD_PIECE_BYTES,
         rooms::BridgedMessage,
     },
@@ -100,19 +100,25 @@ impl Pumps {
         let (mut reader, mut writer) = stream.split();
         let number = output.number;
         let is_leaf = greetings.is_none();
+        // At a hub: the reference to the large payload that it has asked for.
+        let wanted = Mutex::<Option<Vec<u8>>>::default();
         let send = async {
-            let [mut leaf_greeting, hub_greeting] = greetings.unwrap_or_default();
-            if !is_leaf {
+            let [mut far_greeting, hub_greeting] = greetings.unwrap_or_default();
+            if is_leaf {
+                // A hub asks for no payload that is too large for it.
+                far_greeting.max_payload_bytes = u64::MAX;
+            } else {
                 frame::write(&mut writer, &*hub_greeting).await?;
             }
             drop(hub_greeting);
             while let Ok(frame) = output.frames.recv().await {
-                frame::write(&mut writer, &*frame).await?;
-                if is_leaf {
-                    continue;
+                if let Some(setting) = &frame.wanted {
+                    *wanted.lock() = Some(setting.large.clone());
                 }
-                for large in frame.messages.iter().filter_map(|message| Large::decode(&message.large)) {
-                    Box::pin(self.send_payload(&mut writer, &output.room, large, &mut leaf_greeting)).await?;
+                frame::write(&mut writer, &*frame).await?;
+                let messages = frame.messages.iter().filter(|message| !is_leaf || message.has_payload);
+                for large in messages.filter_map(|message| Large::decode(&message.large)) {
+                    Box::pin(self.send_payload(&mut writer, &output.room, large, &mut far_greeting)).await?;
                 }
             }
             io::Result::Ok(())
@@ -121,11 +127,21 @@ impl Pumps {
             loop {
                 let mut frame: Frame = frame::read(&mut reader, limits::FRAME_BYTES).await?;
                 let mut payloads = Vec::new();
-                for message in
-                    frame.messages.iter_mut().filter(|message| is_leaf && !message.large.is_empty())
-                {
-                    payloads
-                        .extend(Box::pin(self.receive_payload(&mut reader, &output.room, message)).await?);
+                for message in frame.messages.iter_mut().filter(|message| !message.large.is_empty()) {
+                    if !is_leaf && !message.has_payload {
+                        continue;
+                    }
+                    if !is_leaf && wanted.lock().take().as_ref() != Some(&message.large) {
+                        return Err(frame::malformed());
+                    }
+                    let upload = Mutex::default();
+                    let partial = if is_leaf { &self.partial } else { &upload };
+                    match Box::pin(self.receive_payload(&mut reader, &output.room, message, partial)).await? {
+                        Some(payload) => payloads.push(payload),
+                        None if is_leaf => message.lost = Some(1),
+                        // Without its proof, the setting is dropped.
+                        None => message.voucher = Some(Default::default()),
+                    }
                 }
                 let input = Box::new(Input { peer, number, frame: Some((frame, payloads)) });
                 self.inputs.send(input).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
@@ -138,16 +154,16 @@ impl Pumps {
         let _ = self.inputs.send(Box::new(Input { peer, number, frame: None })).await;
     }
 
-    /// Sends a large payload in pieces, or one empty piece if the payload is gone or too large for the leaf.
+    /// Sends a large payload in pieces, or one empty piece if the payload is gone or too large for the far end.
     async fn send_payload(
         &self,
         writer: &mut WriteHalf<Stream>,
         room: &Room,
         large: Large,
-        leaf_greeting: &mut Greeting,
+        far_greeting: &mut Greeting,
     ) -> io::Result<()> {
         let _permit = self.payload_permits.acquire().await;
-        let payload = if large.size as u64 <= leaf_greeting.max_payload_bytes {
+        let payload = if large.size as u64 <= far_greeting.max_payload_bytes {
             Some(self.node.payload(room.clone(), &large).await)
         } else {
             None
@@ -161,9 +177,9 @@ impl Pumps {
         };
         // The leaf's greeting says how much it has of an interrupted download. `take` clears the hash, so
         // only the first payload that is sent on this stream can be resumed.
-        let is_resumed = std::mem::take(&mut leaf_greeting.partial_hash) == large.hash
-            && leaf_greeting.partial_bytes < large.size as u64;
-        let start = if is_resumed { leaf_greeting.partial_bytes as usize } else { 0 };
+        let is_resumed = std::mem::take(&mut far_greeting.partial_hash) == large.hash
+            && far_greeting.partial_bytes < large.size as u64;
+        let start = if is_resumed { far_greeting.partial_bytes as usize } else { 0 };
         for offset in (start..large.size).step_by(PAYLOAD_PIECE_BYTES) {
             let piece =
                 Piece { offset: offset as u64, bytes: payload.read(offset, PAYLOAD_PIECE_BYTES).await? };
@@ -172,28 +188,27 @@ impl Pumps {
         Ok(())
     }
 
-    /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
-    /// payload is unavailable or too large, the message becomes a gap.
+    /// Receives and stores the large payload of a message. Returns `None` if the payload is unavailable, too
+    /// large, or not the one that the message refers to.
     async fn receive_payload(
         &self,
         reader: &mut ReadHalf<Stream>,
         room: &Room,
-        message: &mut BridgedMessage,
+        message: &BridgedMessage,
+        partial: &Mutex<PartialPayload>,
     ) -> io::Result<Option<LargePayload>> {
-        let Large { size, hash, media_type, name, .. } =
-            Large::decode(&message.large).ok_or_else(frame::malformed)?;
-        // The message counts as lost until its payload is stored.
-        message.lost = Some(1);
+        let large = Large::decode(&message.large).ok_or_else(frame::malformed)?;
+        let Large { size, hash, .. } = large;
         let bytes = loop {
             let Piece { offset, bytes } = frame::read(reader, limits::FRAME_BYTES).await?;
             if bytes.is_empty() || size > self.node.largest_value() {
                 logs::warn!(
-                    "the value of '{}' with {size} bytes is gone at the hub, or exceeds half of --keep-bytes",
+                    "the value of '{}' with {size} bytes is gone at its sender, or exceeds half of --keep-bytes",
                     message.subject.escape_debug()
                 );
                 return Ok(None);
             }
-            let mut partial = self.partial.lock();
+            let mut partial = partial.lock();
             if offset == 0 {
                 *partial = PartialPayload { hash, bytes: Vec::with_capacity(size) };
             }
@@ -206,25 +221,11 @@ impl Pumps {
                 break std::mem::take(&mut partial.bytes);
             }
         };
-        let data =
-            Data::new(message.subject.parse().map_err(|_| frame::malformed())?, bytes, message.is_retained);
-        match self
-            .node
-            .store_as_payload(Command::SendLarge {
-                room: Some(room.clone()),
-                data,
-                media_type,
-                name,
-                is_original: true,
-            })
-            .await
-        {
-            Ok(Some((payload, data))) => {
-                message.large = data.large().ok_or_else(frame::malformed)?.encode();
-                message.lost = None;
-                Ok(Some(payload))
-            }
-            Ok(None) | Err(Refusal::TooLarge { .. }) => Ok(None),
+        let subject: Subject = message.subject.parse().map_err(|_| frame::malformed())?;
+        let retained_subject = if message.is_retained { subject.hash() } else { 0 };
+        match self.node.store_copy(room, &large, bytes, retained_subject).await {
+            Ok(payload) => Ok(payload),
+            Err(Refusal::TooLarge { .. }) => Ok(None),
             Err(refusal) => Err(io::Error::other(refusal.to_string())),
         }
     }

@@ -102,6 +102,13 @@ pub(crate) struct Frame {
     /// The leaf's encoded tags and jobs, sent whenever they have changed. A link starts with none.
     #[prost(bytes = "vec", optional, tag = "9")]
     pub(super) profile: Option<Vec<u8>>,
+    /// Sent with a hub's acknowledgement, if the hub needs the large payload of a setting that this link has
+    /// returned. The leaf then returns its settings on the next link, too.
+    #[prost(bool, tag = "10")]
+    pub(super) holds_offer: bool,
+    /// From a hub: a returned setting that the leaf has to send again, with its large payload.
+    #[prost(message, optional, boxed, tag = "11")]
+    pub(super) wanted: Option<Box<BridgedMessage>>,
 }
 
 /// The kinds of a leaf's active faults. Their texts are not sent, since they can name files and addresses.

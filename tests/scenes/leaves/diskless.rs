@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use warren_sim::World;
 
-use super::site::{Site, read_until, retain, send};
+use super::{
+    restores::{back_up, restore},
+    site::{REMEMBER, Site, read_until, retain, send},
+};
 use crate::{
     numbered::restart,
-    room::{MEMORY, Member, seconds},
-    simulate,
+    room::{MEMORY, Member, private_room, seconds},
+    simulate, variants,
 };
 
 /// Starts a leaf again, and returns what it reads up to one further command.
@@ -110,4 +113,66 @@ fn a_backlog_does_not_take_a_round_trip_for_each_command() {
         assert_eq!(read_until(world, &follower, &(COMMANDS - 1).to_string()), texts);
         assert!(world.now() - began < DELAY * COMMANDS / 5, "it took {:?}", world.now() - began);
     });
+}
+
+#[test]
+fn a_restored_hub_repeats_no_command_from_any_start_of_the_leaf() {
+    for (starts, is_member_late) in variants([(1, true), (0, false), (1, false), (33, true)]) {
+        simulate(|world| {
+            let [hub, member] = private_room(world, [REMEMBER; 2]);
+            let site = Site::with_hub(world, hub);
+            let leaf = site.leaf(world, "buoy", MEMORY);
+            let mut expected = Vec::new();
+            let mut command = |world: &mut World, node: &Member| {
+                let text = expected.len().to_string();
+                send(world, node, "to/buoy/do", &text);
+                expected.push(text.clone());
+                text
+            };
+            // Each start has a reader of its own, so that no cursor hides a repeat.
+            let mut followers = vec![leaf.follow(world)];
+            site.cut_off(world, &leaf);
+            command(world, &site.hub);
+            back_up(world, &site.hub);
+            world.set_isolated(leaf.machine, false);
+            for start in 0..=starts {
+                if start > 0 {
+                    restart(world, &leaf);
+                    followers.push(leaf.follow(world));
+                }
+                // The leaf's latest start knows nothing of the earlier senders.
+                if start < starts.max(1) {
+                    for sender in [&site.hub, &member] {
+                        let text = command(world, sender);
+                        read_until(world, &followers[start], &text);
+                    }
+                }
+                world.run_for(seconds(2));
+            }
+
+            for _ in 0..2 {
+                world.kill(site.hub.machine);
+                let missed = command(world, &member);
+                if is_member_late {
+                    world.stop(member.machine);
+                    restore(world, &site.hub);
+                    world.idle(seconds(3600));
+                    member.start(world);
+                } else {
+                    restore(world, &site.hub);
+                }
+                read_until(world, &followers[starts], &missed);
+            }
+            // A command from after the restore waits for the leaf's next start.
+            world.run_for(seconds(2));
+            world.stop(leaf.machine);
+            let last = command(world, &site.hub);
+            world.run_for(seconds(2));
+            leaf.start(world);
+            followers.push(leaf.follow(world));
+            read_until(world, &followers[starts + 1], &last);
+            let read = Vec::from_iter(followers.iter().flat_map(|follower| follower.texts(world)));
+            assert_eq!(read, expected, "{starts} starts");
+        });
+    }
 }

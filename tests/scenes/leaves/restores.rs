@@ -8,17 +8,17 @@ use warren_sim::{Follower, World, serde_json::json};
 use super::site::{REMEMBER, Site, read_until, retain, send};
 use crate::{
     numbered::{has_fault, meet, restart},
-    room::{Member, ROOM, private_room, seconds},
+    room::{MEMORY, Member, ROOM, private_room, seconds},
     simulate, variants,
 };
 
-fn back_up(world: &mut World, node: &Member) {
+pub(super) fn back_up(world: &mut World, node: &Member) {
     let output = world.command(node.machine, &["backup", "--state-dir", "state", "backup"]);
     assert_eq!(output.code(), Some(0), "{output:?}");
 }
 
 /// Kills a node, restores its backup into an empty directory, and starts the node.
-fn restore(world: &mut World, node: &Member) {
+pub(super) fn restore(world: &mut World, node: &Member) {
     world.kill(node.machine);
     fs::remove_dir_all(world.directory(node.machine).join("state")).expect("a directory");
     let output = world.command(node.machine, &["restore", "--state-dir", "state", "backup"]);
@@ -27,7 +27,7 @@ fn restore(world: &mut World, node: &Member) {
 }
 
 /// Returns the current retained message of a subject at a node.
-fn retained(world: &mut World, node: &Member, subject: &str) -> String {
+pub(super) fn retained(world: &mut World, node: &Member, subject: &str) -> String {
     let target = format!("{ROOM}/{subject}");
     world.command(node.machine, &["sub", &target, "--last", "-n", "1", "--timeout", "1"]).stdout.concat()
 }
@@ -374,4 +374,31 @@ fn a_made_up_removal_changes_nothing_at_the_hub() {
         );
         site.leaf(world, "other", REMEMBER);
     });
+}
+
+#[test]
+fn a_leaf_from_after_the_backup_gets_no_commands_from_before_its_time() {
+    for options in variants([REMEMBER, MEMORY]) {
+        simulate(|world| {
+            let [hub, member] = private_room(world, [REMEMBER; 2]);
+            let site = Site::with_hub(world, hub);
+            site.leaf(world, "first", REMEMBER);
+            back_up(world, &site.hub);
+            send(world, &member, "all/do", "too early");
+            restart(world, &member);
+            let leaf = site.leaf(world, "second", options);
+            let follower = leaf.follow(world);
+            send(world, &member, "all/do", "before");
+            read_until(world, &follower, "before");
+
+            world.kill(site.hub.machine);
+            send(world, &member, "all/do", "missed");
+            world.stop(member.machine);
+            restore(world, &site.hub);
+            site.wait_until_online(world, &leaf);
+            member.start(world);
+            read_until(world, &follower, "missed");
+            assert_eq!(follower.texts(world), ["before", "missed"]);
+        });
+    }
 }

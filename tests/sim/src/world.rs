@@ -173,8 +173,12 @@ impl World {
 
     /// Returns how many bytes two machines have sent to each other so far.
     pub fn traffic(&mut self, one: MachineId, other: MachineId) -> usize {
-        let [one, other] = [one, other].map(|machine| self.kernel.machines[machine.0].host);
-        self.kernel.network.sent_bytes(one, other) + self.kernel.network.sent_bytes(other, one)
+        self.sent_bytes(one, other) + self.sent_bytes(other, one)
+    }
+
+    /// Returns how many bytes one machine has sent to another so far.
+    pub fn sent_bytes(&mut self, from: MachineId, to: MachineId) -> usize {
+        self.kernel.network.sent_bytes(self.kernel.machines[from.0].host, self.kernel.machines[to.0].host)
     }
 
     /// Changes both directions of the link between two machines.

@@ -70,7 +70,8 @@ pub(in crate::app::frontend) fn push_with_positions(
         messages_after = if lines.peek().is_some() { messages_after.saturating_sub(1) } else { 0 };
         *output += line.strip_suffix('}').unwrap_or(line);
         // A position has nothing to escape, and writing to a string cannot fail.
-        let _ = write!(output, ",\"position\":\"{}{}\"", end.position.before(messages_after), end.skipped);
+        let step = Step { position: end.position.before(messages_after), ..end.clone() };
+        let _ = write!(output, ",\"position\":\"{step}\"");
         *output += if end.is_late { ",\"unordered\":true}\n" } else { "}\n" };
     }
 }

@@ -43,6 +43,11 @@ impl Skipped {
         Skipped(self.0.iter().filter(|range| range.author == author).cloned().collect())
     }
 
+    /// Returns how many further ranges a cursor has space for.
+    pub(super) fn free_count(&self) -> usize {
+        limits::CURSOR_RANGES.saturating_sub(self.0.len())
+    }
+
     /// Returns the memory that the ranges occupy.
     pub(crate) fn bytes(&self) -> usize {
         size_of_val(&self.0[..])

@@ -119,10 +119,11 @@ impl FarEnd {
         }
     }
 
-    /// Returns the subject of the gap that stands for lost messages of the far end.
-    pub(crate) fn gap_subject(&self) -> String {
+    /// Returns the message with which this node publishes a gap of `lost` messages of the far end.
+    pub(crate) fn gap(&self, lost: u32, end: u64) -> BridgedMessage {
         let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
-        format!("{scope}/{}", leaf::GAP)
+        let subject = format!("{scope}/{}", leaf::GAP);
+        BridgedMessage { subject, bytes: lost.to_string().into(), ..BridgedMessage::gap(lost, end) }
     }
 }
 
@@ -348,10 +349,7 @@ impl Bridge<'_> {
         let this_leaf = FarEnd::leaf(far.room.clone(), 0, &far.name);
         let read = self.outbound.read_retained(&this_leaf, offsets, messages, self.shared);
         let hub = self.link_progress(far).map(|progress| progress.hub);
-        // A leaf sends no large payloads.
-        messages.retain(|message| {
-            message.voucher.as_ref().map(|voucher| voucher.hub) == hub && message.large.is_empty()
-        });
+        messages.retain(|message| message.voucher.as_ref().map(|voucher| voucher.hub) == hub);
         read
     }
 

@@ -62,6 +62,13 @@ pub(crate) struct BridgedMessage {
     /// Whether a leaf has since retained a later reading under the same subject.
     #[prost(bool, tag = "13")]
     pub(crate) is_replaced: bool,
+    /// Whether a restore may have made the hub forget that the leaf is not owed this command: the leaf has no disk
+    /// and may have had it before its start, or was enrolled later.
+    #[prost(bool, tag = "14")]
+    pub(crate) may_be_forgotten: bool,
+    /// Whether the large payload of a returned setting follows the frame, because the hub has asked for it.
+    #[prost(bool, tag = "15")]
+    pub(crate) has_payload: bool,
 }
 
 impl BridgedMessage {

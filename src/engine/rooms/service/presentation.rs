@@ -66,7 +66,7 @@ fn present_with_repeats(room: &Room, batch: &mut Batch, shared: &Shared) {
             unmark_if_superseded(message, batch.time, shared);
         }
     }
-    repeats::identify(batch);
+    repeats::identify(room, batch, shared);
 }
 
 /// [Presents](present) a batch that has just arrived.

@@ -2,7 +2,8 @@
 //!
 //! Every node records the sources of the envelopes that it appends to a log. The end of a link drops a
 //! message that its record has. But a restored hub may publish a reading again before it has met the members
-//! that have it. Those then store both copies, and show only the first.
+//! that have it. Those then store both copies, and show only the first. A reader's cursor has a record of its own,
+//! for a node that has forgotten the first copy.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::shared::Shared;
 use crate::{
     base::model::{
         Content, Room,
-        batch::Batch,
+        batch::{Batch, Crossing},
+        cursor::SourceRange,
         dating::{Steady, millis},
     },
     engine::rooms::{
@@ -44,9 +46,18 @@ pub(super) fn insert(room: &Room, sources: &[Source], epoch: Epoch, shared: &mut
     }
 }
 
-/// Gives the messages of a batch the IDs of their sources, which are the same in all copies.
-pub(super) fn identify(batch: &mut Batch) -> Option<()> {
-    let sources = Provenance::of(batch)?.sources(batch);
+/// Gives the messages of a batch their crossings, and the IDs of their sources, which are the same in all copies.
+pub(super) fn identify(room: &Room, batch: &mut Batch, shared: &Shared) -> Option<()> {
+    let provenance = Provenance::of(batch)?;
+    let epoch = provenance.epoch;
+    let sources = provenance.sources(batch);
+    let known = &shared.log.leaf_links(room)?.sources;
+    batch.crossings.clear();
+    for (index, source) in (0..).zip(&sources) {
+        let first = known.first_number(*source, epoch);
+        let range = SourceRange { run: source.run, epoch, first, last: source.number };
+        batch.crossings.push(Crossing { index, source: (source.run != 0).then_some(range) });
+    }
     let message = batch.message.as_mut()?;
     // Edits and large payloads refer to the ID of the envelope.
     if message.content.is_chat() || message.content.data()?.is_large() {
@@ -70,6 +81,7 @@ pub(super) fn hide(room: &Room, batch: &mut Batch, shared: &Shared) -> Option<()
     if !is_shown.contains(&false) {
         return None;
     }
+    batch.crossings.retain(|crossing| is_shown.get(crossing.index as usize) == Some(&true));
     let mut message = batch.message.take()?;
     let mut records = Vec::new();
     let mut ids = Vec::new();

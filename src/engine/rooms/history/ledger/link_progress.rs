@@ -13,6 +13,7 @@ use crate::{
         hash::sha256,
         model::{
             cursor::{Author, Mark},
+            dating::Steady,
             leaf,
         },
     },
@@ -50,6 +51,19 @@ pub(crate) struct LeafLinkStates {
     /// The messages that have crossed a link, and reached this node.
     #[prost(message, required, tag = "7")]
     pub(crate) sources: Sources,
+    /// When this node began to run after its latest restore.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) restored: Option<Moment>,
+}
+
+/// A moment by both clocks of this node.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Moment {
+    #[prost(sint64, tag = "1")]
+    pub(crate) steady: Steady,
+    /// Milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub(crate) time_ms: u64,
 }
 
 /// The progress of the link to one leaf, or to the hub.
@@ -132,6 +146,10 @@ pub(crate) struct LinkProgress {
     /// At a leaf: the latest epoch of its hub in which the hub is known to have all settings of the leaf.
     #[prost(fixed32, tag = "24")]
     pub(crate) hub_epoch: Epoch,
+    /// At a hub: whether the leaf's history may have begun after this hub's backup, because the leaf has no disk
+    /// or the backup lacks the leaf. Its record of sources then says nothing of the commands in between.
+    #[prost(bool, tag = "25")]
+    pub(crate) has_partial_record: bool,
 }
 
 /// The latest command of each run, as a leaf of 0.7 has stored it.
@@ -192,7 +210,10 @@ impl LeafLinkStates {
 
     /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
     /// value. Returns whether a value has changed.
-    pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64) -> bool {
+    pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
+        if ![0, self.restore_run].contains(&restore_run) {
+            self.restored = restored;
+        }
         let mut has_changed = false;
         for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {
             if run != 0 && run != *known {

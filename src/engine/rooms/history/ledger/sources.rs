@@ -48,6 +48,15 @@ impl Sources {
         (source.number <= range.last).then_some(range.epoch)
     }
 
+    /// Returns the lowest number from which on one epoch has brought all messages before this one first.
+    pub(crate) fn first_number(&self, source: Source, epoch: Epoch) -> u32 {
+        let own_first = source.number.saturating_sub(source.skipped);
+        match self.range_up_to(source) {
+            Some(range) if range.epoch == epoch && range.last.saturating_add(1) >= own_first => range.first,
+            _ => own_first,
+        }
+    }
+
     /// Returns the greatest number below that of a new message that has arrived in the same run.
     pub(crate) fn number_before(&self, source: Source) -> Option<u32> {
         Some(self.range_up_to(source)?.last)

@@ -207,7 +207,11 @@ impl Ledger {
             late.on_timely();
         }
         self.leaf_links.sources.append(&later.leaf_links.sources);
-        self.leaf_links.note_cuts(later.leaf_links.cut_run, later.leaf_links.restore_run);
+        self.leaf_links.note_cuts(
+            later.leaf_links.cut_run,
+            later.leaf_links.restore_run,
+            later.leaf_links.restored,
+        );
         if let Some(prefixes) = &mut self.leaf_links.prefixes {
             prefixes.require_search(length..self.counts.length);
         }

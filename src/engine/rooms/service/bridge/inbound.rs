@@ -5,8 +5,6 @@
 //! A leaf then refuses older versions, and returns its settings. The hub publishes those that are later than
 //! its own, if it has vouched for them itself.
 
-use std::time::Duration;
-
 use prost::Message as _;
 
 use super::{Bridge, BridgedMessage, FarEnd};
@@ -14,7 +12,7 @@ use crate::{
     base::{
         hash::sha256,
         logs,
-        model::{Room, Subject, cursor::author_of},
+        model::{Room, Subject, cursor::author_of, dating},
     },
     engine::rooms::{
         provenance::{Source, Voucher},
@@ -28,25 +26,10 @@ const VOUCHER_DOMAIN: &[u8] = b"warren leaf setting";
 /// Bytes of a voucher's tag. A forger can only guess, with one message for each try.
 const TAG_BYTES: usize = 16;
 
-/// How long a restored hub waits for the history of a member. A neighbour begins its exchange within 5 s, and
-/// `pub` at a leaf gives up after 10 s.
-const MEMBER_WAIT: Duration = Duration::from_secs(7);
-
 impl Bridge<'_> {
     /// Whether this node knows enough to [`Self::sift`] the messages of a far end.
     pub(crate) fn can_sift(&self, far: &FarEnd) -> bool {
-        if far.is_hub() {
-            return self.outbound.has_indexed_values(&far.room);
-        }
-        // A restored hub gives the members a moment to return its own envelopes. A reader whose cursor has
-        // survived the restore recognises only those.
-        let has_members = || {
-            self.shared.membership.private().get(&far.room).is_some_and(|access| access.listed().len() > 1)
-        };
-        let is_fetching = self.shared.log.logged(&far.room).is_some_and(|state| {
-            !state.order.is_settled() && self.shared.clocks.now() < state.joined_at + MEMBER_WAIT
-        });
-        !(self.sending.has_new_epoch() && is_fetching && has_members())
+        !far.is_hub() || self.outbound.has_indexed_values(&far.room)
     }
 
     /// Removes the messages of a far end that are repeated, outdated or forged. `accepted` has the messages of
@@ -61,12 +44,39 @@ impl Bridge<'_> {
                     let own = self.outbound.voucher(&far.room, subject_hash(&message.subject));
                     own.is_none_or(|own| replaces(voucher, own))
                 }
-                Some(_) => self.is_forgotten_setting(&far.room, message, accepted),
+                Some(_) => {
+                    let is_complete = message.large.is_empty() || message.has_payload;
+                    is_complete && self.is_forgotten_setting(&far.room, message, accepted)
+                }
             };
             if !is_new {
                 logs::debug!("a message for '{}' is dropped, since it is not new", message.subject);
             }
             is_new
+        });
+        if far.is_hub() {
+            self.withhold_doubtful_commands(far, messages);
+        }
+    }
+
+    /// Replaces by a gap the commands of which neither end knows whether this leaf is owed them: they precede both
+    /// the hub's restore and the leaf's own history.
+    fn withhold_doubtful_commands(&self, far: &FarEnd, messages: &mut Vec<Arrival>) {
+        let Some(state) = self.shared.log.logged(&far.room) else { return };
+        let mut history_age_ms = dating::age(state.order.listening.start, self.steady());
+        // The steady clock has stood still while the leaf was off.
+        if let Some((_, joined_ms)) = state.order.ledger.joined
+            && self.shared.log.has_disk()
+        {
+            history_age_ms = history_age_ms.max(self.time_ms().saturating_sub(joined_ms));
+        }
+        let mut has_gap = false;
+        messages.retain_mut(|(message, _)| {
+            if !message.may_be_forgotten || message.age_ms <= history_age_ms {
+                return true;
+            }
+            *message = far.gap(0, message.end);
+            !std::mem::replace(&mut has_gap, true)
         });
     }
 
@@ -101,7 +111,12 @@ impl Bridge<'_> {
     }
 
     /// Whether a leaf has returned a setting that this hub had in an earlier epoch, and now lacks.
-    fn is_forgotten_setting(&self, room: &Room, message: &BridgedMessage, accepted: &[Arrival]) -> bool {
+    pub(crate) fn is_forgotten_setting(
+        &self,
+        room: &Room,
+        message: &BridgedMessage,
+        accepted: &[Arrival],
+    ) -> bool {
         let Some(voucher) = &message.voucher else { return false };
         let is_as_late = |(other, _): &Arrival| {
             other.subject == message.subject

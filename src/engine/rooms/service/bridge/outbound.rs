@@ -522,11 +522,22 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
             } else {
                 message.source = source_of(&far.room, entry, index, shared);
                 message.is_replaced = winner.is_some();
+                message.may_be_forgotten = may_be_forgotten(far, entry, shared);
             }
             messages.push(message);
         }
     }
     messages
+}
+
+/// Whether a leaf [has a partial record](LinkProgress::has_partial_record), and an entry was written before this
+/// hub's latest restore.
+fn may_be_forgotten(far: &FarEnd, entry: &Entry, shared: &Shared) -> bool {
+    let Some(links) = shared.log.leaf_links(&far.room) else { return false };
+    let Some((restored, progress)) = links.restored.zip(links.get(far.peer)) else { return false };
+    // An inexact age lacks the time for which some node was off, so the wall clocks count too.
+    let is_earlier_by_wall_clocks = !entry.said.is_exact && entry.shown_ms() < restored.time_ms;
+    progress.has_partial_record && (entry.said.at <= restored.steady || is_earlier_by_wall_clocks)
 }
 
 /// Returns the source of the message at `index` within an entry, if its author numbers its messages.

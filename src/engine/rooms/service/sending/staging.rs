@@ -25,7 +25,7 @@ use crate::{
         api::{Answer, Refusal},
         rooms::{
             envelope::Body,
-            history::version::Version,
+            history::{ledger::link_progress::Moment, version::Version},
             limits,
             provenance::Provenance,
             series::BATCH,
@@ -74,8 +74,6 @@ pub(crate) enum Outcome {
 pub(super) struct Staging {
     staged: Option<Staged>,
     outcome: Option<Outcome>,
-    /// Whether a room has begun a new epoch at this start of the node.
-    has_new_epoch: bool,
 }
 
 /// Envelopes that wait for their commit. They have the next numbers of this node's run, so no other message
@@ -130,20 +128,15 @@ impl Sending {
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
     /// and leaves have to be sent a gap.
     pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
+        let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms() };
         // `staging` is absent in a build without leaves.
-        if let Some(staging) = self.staging.get_mut()
+        if self.staging.get().is_some()
             && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
-            && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
+            && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
             && !leaf_links.links.is_empty()
         {
-            staging.has_new_epoch = true;
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
-    }
-
-    /// Whether this hub or leaf has just been restored, or has lost commits in a crash.
-    pub(crate) fn has_new_epoch(&self) -> bool {
-        self.staging.get().is_some_and(|staging| staging.has_new_epoch)
     }
 
     pub(crate) fn key(&self) -> &Keypair {
