@@ -20,6 +20,7 @@ mod limits;
 mod link;
 mod links;
 mod listing;
+mod naming;
 mod numbering;
 mod pump;
 mod registry;

@@ -6,6 +6,7 @@ mod large_settings;
 mod late_commands;
 mod life;
 mod many_starts;
+mod names;
 mod restores;
 mod site;
 

@@ -25,11 +25,11 @@ pub(crate) fn file(input: &[u8]) -> bool {
 pub(crate) fn files() -> Vec<Vec<u8>> {
     let (hash, peer) = (hash_of(b"seed"), key(1).public().to_peer_id());
     let leaves = format!(
-        "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.6\n"
+        "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.6 7\n"
     );
     vec![
         leaves.into(),
-        b"warren hub 1\nname attic\nhistory on\nremoval AAAAAAAAAAAAAAAAAAAAAA\nformer 3fa2c01b\n".into(),
+        b"warren hub 1\nname attic\nhistory on\nremoval AAAAAAAAAAAAAAAAAAAAAA\nnaming AAAA\nformer 3fa2c01b\n".into(),
     ]
 }
 

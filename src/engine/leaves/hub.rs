@@ -10,6 +10,7 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use super::{
     links::{LinkOutput, Links, fault_subject},
+    naming::Naming,
     registry::{self, AdmissionError, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
@@ -55,7 +56,7 @@ pub(crate) struct Hub {
     /// The IDs of the ledgers that already have a `LinkProgress` for every leaf of their room. A room's
     /// ledger records which messages have arrived, and is stored with the history.
     prepared_ledgers: Vec<u64>,
-    /// Leaves that have just proved their removal, and still have their permissions.
+    /// Leaves whose forgotten removal has just been proved, and that still have their permissions.
     recalled_removals: Vec<PeerId>,
     faults: FaultList,
 }
@@ -176,6 +177,7 @@ impl Hub {
         if let Some(mut bridge) = rooms.bridge() {
             bridge.track_prefixes(&room);
         }
+        self.recall_naming(peer, greeting, &room, rooms, links);
         let time = unix_seconds(rooms);
         let look_up_name_use = &mut |name: &str| name_use(name, &room, rooms);
         let Some(name) = self.registry.admit(peer, greeting, time, look_up_name_use)? else {
@@ -185,10 +187,54 @@ impl Hub {
         if self.registry.is_unstored(&peer) {
             return Ok(None);
         }
+        let naming = self.proof_of_name(&peer, &room, rooms).unwrap_or_default();
         let far_end = FarEnd::leaf(room, author_of(&peer), name.as_str());
         let Some(mut bridge) = rooms.bridge() else { return Ok(None) };
         let Some(answer) = links.greeting(&peer, &far_end, &mut bridge) else { return Ok(None) };
-        Ok(links.open(peer, far_end, greeting, &mut bridge).map(|output| (answer, output)))
+        Ok(links
+            .open(peer, far_end, greeting, &mut bridge)
+            .map(|output| (Greeting { naming, ..answer }, output)))
+    }
+
+    /// Returns the proof that the user has renamed or approved a leaf.
+    fn proof_of_name(&self, peer: &PeerId, room: &Room, rooms: &Rooms) -> Option<Vec<u8>> {
+        let leaf = self.registry.enrolled_leaf(peer).filter(|leaf| leaf.named_at != 0)?;
+        let naming = Naming {
+            name: leaf.name.as_str().into(),
+            group: leaf.group.as_str().into(),
+            named_at: leaf.named_at,
+            replaced: self.registry.predecessors(peer, leaf),
+            restore_run: rooms.log().leaf_links(room)?.restore_run,
+        };
+        naming.to_proof(&self.key, peer, &leaf.fleet)
+    }
+
+    /// Repeats the renaming or approval of a caller, if the caller proves one that a restore has undone.
+    fn recall_naming(
+        &mut self,
+        peer: PeerId,
+        greeting: &Greeting,
+        room: &Room,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Option<()> {
+        self.check_file().ok()?;
+        let invitation = self.registry.invitation(greeting)?;
+        let naming = Naming::from_proof(&greeting.naming, &self.key, &peer, &invitation.fleet)?;
+        let is_restored = ![0, naming.restore_run].contains(&rooms.log().leaf_links(room)?.restore_run);
+        if !is_restored || name_use(&naming.name, room, rooms) == NameUse::Member {
+            return None;
+        }
+        let new = naming.to_enrolment(invitation.fleet.clone(), invitation.id)?;
+        for old in self.registry.recall(peer, new, &naming.replaced)? {
+            let keeps_invitation = true;
+            self.remove(old, keeps_invitation, rooms, links);
+            self.recalled_removals.push(old);
+        }
+        for (other, _) in &self.registry.moved {
+            links.forget(other);
+        }
+        Some(())
     }
 
     /// Returns the proof that this hub has removed a leaf. It also says whether the leaf's invitation is closed.
@@ -229,7 +275,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Returns a leaf that has just proved its removal, and has to lose its permissions.
+    /// Returns a leaf whose forgotten removal has just been proved, and that has to lose its permissions.
     pub(crate) fn take_recalled_removal(&mut self) -> Option<PeerId> {
         self.recalled_removals.pop()
     }
@@ -365,11 +411,11 @@ impl Hub {
         self.registry.close_invitations(&|other| other.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for
-    /// it in its former room.
+    /// Returns a leaf that has lost its name by moving to another room of this hub, or by a recalled [`Naming`].
+    /// Drops the commands that are queued for it in a room that it has left.
     pub(crate) fn take_moved(&mut self, rooms: &mut Rooms) -> Option<PeerId> {
         let (peer, fleet) = self.registry.moved.pop()?;
-        if let Some(room) = room_of(&fleet, rooms)
+        if let Some(room) = fleet.and_then(|fleet| room_of(&fleet, rooms))
             && let Some(mut bridge) = rooms.bridge()
         {
             bridge.close(&room, author_of(&peer));
@@ -419,6 +465,7 @@ impl Hub {
         new.group = group.clone();
         new.name = own_name;
         new.key = key;
+        new.named_at = self.registry.next_named_at(unix_seconds(rooms));
         let far_end = FarEnd::leaf(leaf.room.clone(), author_of(&leaf.peer), new.name.as_str());
         self.registry.rename(leaf.peer, new);
         // The leaf learns its name from the next greeting.
@@ -473,7 +520,8 @@ impl Hub {
         links: &mut Links,
     ) -> Result<Approval, Refusal> {
         let applicant = self.registry.applicant(&peer).ok_or(Refusal::NotAMember(peer))?;
-        let new = applicant.enrolment.clone();
+        let named_at = self.registry.next_named_at(unix_seconds(rooms));
+        let new = Enrolment { named_at, ..applicant.enrolment.clone() };
         if rooms.roster(&room)?.has_name(new.name.as_str()) {
             return Err(Refusal::Private(format!(
                 "a member is called '{}' by now, or looks like it; give the device another --nick",

@@ -310,6 +310,7 @@ impl Leaf {
             seed,
             version,
             removal,
+            naming: self.uplink.naming.clone(),
             is_diskless: !has_disk,
             ..links.greeting(hub, far_end, bridge)?
         })
@@ -347,6 +348,10 @@ impl Leaf {
         }
         let name = answer.name.parse::<Nick>().ok().filter(|name| leaf::check_name(name.as_str()).is_ok())?;
         let far_end = FarEnd::hub(room, name.as_str());
+        if !answer.naming.is_empty() && answer.naming != self.uplink.naming {
+            self.uplink.naming.clone_from(&answer.naming);
+            self.uplink.save();
+        }
         if self.uplink.name.as_ref() != Some(&name) {
             // The hub has given a new name. The nickname follows only if it was the old enrolled name.
             if self.uplink.name.as_ref() == Some(rooms.membership().nick()) {

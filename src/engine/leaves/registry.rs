@@ -13,12 +13,14 @@
 //! removed    FLEET ID GROUP NAME PEER VERSION
 //! former     FLEET ID GROUP NAME PEER VERSION                 a leaf before it was renamed
 //! ```
+//!
+//! The line of a leaf that the user has renamed or approved ends with the time of that decision.
 
 use std::{collections::VecDeque, fmt::Write, path::Path};
 
 use libp2p::PeerId;
 
-use super::{limits, wire::Greeting};
+use super::{limits, naming::MAX_REPLACED, wire::Greeting};
 use crate::engine::api::roster::LeafState;
 use crate::{
     base::{
@@ -27,7 +29,13 @@ use crate::{
         flat::FlatMap,
         hash::sha256,
         memory,
-        model::{Nick, Room, invitation::terms::InvitationId, label, leaf, limits::PEER_ID_CHARS},
+        model::{
+            Nick, Room,
+            cursor::{Author, author_of},
+            invitation::terms::InvitationId,
+            label, leaf,
+            limits::PEER_ID_CHARS,
+        },
         store::{StateFile, Written},
         text_input,
     },
@@ -66,8 +74,8 @@ pub(crate) struct Registry {
     former: VecDeque<(PeerId, Enrolment)>,
     /// Devices that wait for approval by the hub's user. They are not stored, since they call again.
     pub(super) waiting: VecDeque<Applicant>,
-    /// Leaves that have just enrolled in another fleet, each with the fleet that it has left.
-    pub(super) moved: Vec<(PeerId, Room)>,
+    /// Leaves that have just lost their name other than by a command, each with the fleet that it has left, if any.
+    pub(super) moved: Vec<(PeerId, Option<Room>)>,
     /// Whether there are changes that have not been written to the file.
     is_unsaved: bool,
     /// Counts the reads and writes of the file.
@@ -155,6 +163,9 @@ pub(super) struct Enrolment {
     /// The version of warren that the device has last reported.
     pub(super) version: String,
     pub(super) is_removed: bool,
+    /// When the user has renamed or approved the device, in seconds since 1970, or else 0. It rises with each
+    /// such decision, whatever the clock shows.
+    pub(super) named_at: u32,
 }
 
 impl Registry {
@@ -181,9 +192,12 @@ impl Registry {
     }
 
     fn read_line(&mut self, line: &str) -> Option<()> {
-        let [kind, fleet, id, group, first, second, third] = Vec::from_iter(line.split_whitespace())[..]
-        else {
-            return None;
+        let words = Vec::from_iter(line.split_whitespace());
+        let (&[kind, fleet, id, group, first, second, third], rest) = words.split_first_chunk()?;
+        let named_at = match rest {
+            [] => 0,
+            [time] => time.parse().ok()?,
+            _ => return None,
         };
         let fleet = fleet.parse().ok()?;
         let id = InvitationId::parse(id)?;
@@ -212,6 +226,7 @@ impl Registry {
                     key: leaf::name_key(name),
                     version: version(reported_version),
                     is_removed: kind != "leaf",
+                    named_at,
                 };
                 let peer = peer.parse().ok()?;
                 if kind == "former" {
@@ -241,8 +256,10 @@ impl Registry {
             (if enrolment.is_removed { "removed" } else { "leaf" }, peer, &**enrolment)
         });
         let former = self.former.iter().map(|(peer, enrolment)| ("former", peer, enrolment));
-        for (kind, peer, Enrolment { fleet, invitation, group, name, version, .. }) in leaves.chain(former) {
-            let _ = writeln!(text, "{kind} {fleet} {invitation} {group} {name} {peer} {version}");
+        for (kind, peer, enrolment) in leaves.chain(former) {
+            let Enrolment { fleet, invitation, group, name, version, named_at, .. } = enrolment;
+            let _ = write!(text, "{kind} {fleet} {invitation} {group} {name} {peer} {version}");
+            let _ = if *named_at == 0 { writeln!(text) } else { writeln!(text, " {named_at}") };
         }
         text
     }
@@ -361,6 +378,7 @@ impl Registry {
             key: leaf::name_key(name.as_str()),
             version,
             is_removed: false,
+            named_at: 0,
         };
         let mut reasons = self.reasons_for_approval(&peer, &new, name_use);
         if !invitation.admits(unix_seconds) {
@@ -437,7 +455,7 @@ impl Registry {
         self.close_invitations(&|invitation| invitation.id == new.invitation && invitation.is_once);
         // A device that is enrolled already is moving here from another fleet.
         if let Some(old) = self.enrolled_leaf(&peer).cloned() {
-            self.moved.push((peer, old.fleet.clone()));
+            self.moved.push((peer, Some(old.fleet.clone())));
             self.add_former(peer, old);
         }
         self.store(peer, new);
@@ -452,6 +470,67 @@ impl Registry {
             self.add_former(peer, old);
         }
         self.store(peer, new);
+    }
+
+    /// Returns the [`Enrolment::named_at`] for a decision at the time `unix_seconds`.
+    pub(super) fn next_named_at(&self, unix_seconds: u32) -> u32 {
+        self.leaves.values().map(|leaf| leaf.named_at.saturating_add(1)).fold(unix_seconds, u32::max)
+    }
+
+    /// Returns the removed leaves that have had the present or a former name of a leaf.
+    pub(super) fn predecessors(&self, peer: &PeerId, leaf: &Enrolment) -> Vec<Author> {
+        let former = self.former.iter().filter(|(other, _)| other == peer).map(|(_, old)| old);
+        let mut predecessors = Vec::new();
+        for own in former.chain([leaf]) {
+            for (other, old) in self.leaves.iter() {
+                if old.is_removed && old.key == own.key && old.fleet == own.fleet {
+                    predecessors.push(author_of(other));
+                }
+            }
+        }
+        predecessors.truncate(MAX_REPLACED);
+        predecessors
+    }
+
+    /// Repeats a forgotten decision on a device, unless there is a later one on the device or its name. Returns
+    /// the leaves among `predecessors`, which the caller has to remove.
+    ///
+    /// A device that the backup lacks returns only to take the place of a leaf, since it may have been stolen.
+    pub(super) fn recall(
+        &mut self,
+        peer: PeerId,
+        new: Enrolment,
+        predecessors: &[Author],
+    ) -> Option<Vec<PeerId>> {
+        let own = self.enrolled_leaf(&peer).filter(|own| own.fleet == new.fleet);
+        if self.namesakes(&new).map(|(_, old)| old).chain(own).any(|old| old.named_at >= new.named_at) {
+            return None;
+        }
+        let mut replaced = Vec::new();
+        let mut holders = Vec::new();
+        for (other, old) in self.leaves.iter().filter(|(other, old)| **other != peer && !old.is_removed) {
+            if predecessors.contains(&author_of(other)) {
+                replaced.push(*other);
+            } else if old.key == new.key && old.fleet == new.fleet {
+                holders.push(*other);
+            }
+        }
+        let is_known = self.former.iter().any(|(other, _)| *other == peer);
+        if let Some(own) = own {
+            if own.name != new.name || own.group != new.group {
+                self.moved.push((peer, None));
+            }
+            self.rename(peer, new);
+        } else if is_known || !replaced.is_empty() || !holders.is_empty() {
+            self.enrol(peer, new).ok()?;
+        }
+        // Such a leaf has got another name since the backup. It returns with its own proof, or waits for approval.
+        for holder in holders {
+            let old = *self.leaves.remove(&holder)?;
+            self.moved.push((holder, Some(old.fleet.clone())));
+            self.add_former(holder, old);
+        }
+        Some(replaced)
     }
 
     fn add_former(&mut self, peer: PeerId, old: Enrolment) {

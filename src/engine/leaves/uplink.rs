@@ -6,6 +6,7 @@
 //! name cellar          once the hub has accepted the name
 //! history on           the leaf has run with a history on disk
 //! removal dGhlIHBy...  the hub's proof that it has removed the leaf
+//! naming cHJvb2Yg...   the hub's proof that its user has given the leaf its name
 //! former 3fa2c01b      the ID of an invitation that the leaf has replaced
 //! address /ip4/...     an address that the hub has announced, the latest first
 //! ```
@@ -51,6 +52,8 @@ pub(crate) struct Uplink {
     pub(super) has_history: bool,
     /// The hub's proof that it has removed this leaf.
     pub(super) removal: Option<[u8; REMOVAL_BYTES]>,
+    /// The hub's proof of this leaf's [name](super::naming), or empty.
+    pub(super) naming: Vec<u8>,
     /// The invitations that this leaf has replaced. An outdated configuration must not move it back to them.
     former: Vec<InvitationId>,
     /// Addresses that the hub has announced, and that the invitation lacks.
@@ -85,6 +88,7 @@ impl Uplink {
             ("name", name) => self.name = Some(name.parse().ok()?),
             ("history", "on") => self.has_history = true,
             ("removal", proof) => self.removal = Some(base64::decode_url(proof)?.try_into().ok()?),
+            ("naming", proof) => self.naming = base64::decode_url(proof)?,
             ("former", id) => self.former.push(InvitationId::parse(id)?),
             ("address", addr) => self.announced.push(addr.parse().ok()?),
             _ => return None,
@@ -99,6 +103,9 @@ impl Uplink {
         text.extend(self.name.iter().map(|name| format!("name {name}\n")));
         text.extend(self.has_history.then_some("history on\n"));
         text.extend(self.removal.map(|proof| format!("removal {}\n", base64::encode_url(&proof))));
+        if !self.naming.is_empty() {
+            text += &format!("naming {}\n", base64::encode_url(&self.naming));
+        }
         text.extend(self.former.iter().map(|id| format!("former {id}\n")));
         text.extend(self.announced.iter().map(|addr| format!("address {addr}\n")));
         text
@@ -150,6 +157,7 @@ impl Uplink {
             if old_hub != hub {
                 self.name = None;
                 self.removal = None;
+                self.naming.clear();
                 self.announced.clear();
             }
         }

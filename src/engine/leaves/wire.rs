@@ -67,6 +67,9 @@ pub(crate) struct Greeting {
     /// later call, since the hub may have been restored.
     #[prost(bytes = "vec", tag = "16")]
     pub(super) removal: Vec<u8>,
+    /// The hub's proof of the leaf's [name](super::naming), which the leaf presents at each later call.
+    #[prost(bytes = "vec", tag = "17")]
+    pub(super) naming: Vec<u8>,
 }
 
 /// A batch of messages for the other end's room, with an acknowledgement and other state of the link.

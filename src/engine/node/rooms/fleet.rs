@@ -45,8 +45,7 @@ const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 impl RoomServices {
     /// Lets the links do the work that is due, and applies what has changed to the other subsystems.
     pub(crate) fn poll_leaves(&mut self, now: Instant, node: &mut Parts<'_>) {
-        // A leaf that has moved to another room of this hub chooses its name again, so it loses its
-        // permissions.
+        // A leaf's permissions end with its name.
         while let Some(leaves) = self.leaves.get_mut()
             && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
         {
