@@ -7,6 +7,7 @@ mod late_commands;
 mod life;
 mod many_starts;
 mod names;
+mod restored_leaf;
 mod restores;
 mod site;
 

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use libp2p::PeerId;
+
 use super::{Content, Message, Nick, Room, roster_name};
 use crate::base::{
     faults::{FaultList, Kind, faults},
@@ -104,6 +106,7 @@ pub(crate) struct LinkState {
 #[derive(Clone, PartialEq)]
 pub(crate) struct LeafRoom {
     pub(crate) room: Room,
+    pub(crate) hub: PeerId,
     /// This node's name as a leaf, which is the first level of the subjects that it publishes.
     pub(crate) name: Nick,
     /// Whether the hub currently accepts messages.

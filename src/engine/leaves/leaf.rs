@@ -218,6 +218,7 @@ impl Leaf {
         let far_end = self.far_end.get_or_insert_with(|| FarEnd::hub(room.clone(), name.as_str()));
         rooms.membership_mut().set_leaf(Some(LeafRoom {
             room: room.clone(),
+            hub: *hub,
             name,
             is_linked: links.has(hub),
             renamed: self.is_renamed.then(|| Renamed(self.faults.clone())),

@@ -91,8 +91,10 @@ struct SendState {
     /// The state of probing, if the far end is a leaf without a disk. A hub sends commands to such a leaf
     /// only after it has answered a probe, which shows that the link is alive.
     handover: Option<Handover>,
-    /// The offsets that are still to be searched for settings that a renamed leaf or a restored hub lacks.
+    /// The offsets that are still to be searched for retained messages that a renamed or restored far end lacks.
     setting_search_range: Option<Range<u64>>,
+    /// At a leaf: its unsent [`Frame::restore_run`], and the length of the log in that backup.
+    restore: Option<(u64, u64)>,
     /// At a leaf: the epoch of the hub that gets those settings, or 0 if it may need them again.
     hub_epoch: Epoch,
     /// At a leaf: the faults that the hub knows of.
@@ -222,10 +224,16 @@ impl Link {
         self.sending.awaited_offset = Some(self.sending.offset);
     }
 
-    /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped
-    /// while the leaf had another name.
-    pub(super) fn begin_with_new_name(&mut self) {
-        self.sending.setting_search_range = Some(0..self.sending.offset);
+    /// Makes a hub's link go on with the retained messages before the offset `end` that a renamed or restored
+    /// leaf lacks.
+    pub(super) fn send_owed_values(&mut self, end: u64) {
+        self.sending.setting_search_range = Some(0..end);
+    }
+
+    /// Makes a leaf's link report a restore, whose backup had a log of `length` messages.
+    pub(super) fn report_restore(&mut self, run: u64, length: u64) {
+        self.sending.restore = Some((run, length));
+        self.await_offset(length);
     }
 
     /// Makes a leaf's link start with the settings in its log of `length` messages, since the hub has a new
@@ -307,8 +315,14 @@ impl Link {
     ) -> Option<()> {
         let now = bridge.steady();
         let time_ms = bridge.time_ms();
+        let length = bridge.ledger(&self.far_end.room)?.counts.length;
         let progress = bridge.link_progress(&self.far_end)?;
         progress.backlog = frame.backlog;
+        if !self.far_end.is_hub() && ![0, progress.leaf_restore_run].contains(&frame.restore_run) {
+            progress.leaf_restore_run = frame.restore_run;
+            progress.lacks_own_values = true;
+            self.send_owed_values(length);
+        }
         // The frame acknowledges that many of the oldest messages in flight.
         if let Some(last_acknowledged) = (frame.acknowledged_count as usize).checked_sub(1) {
             if !self.far_end.is_hub() {
@@ -484,8 +498,15 @@ impl Link {
                 && let Some(progress) = bridge.link_progress(far_end)
             {
                 progress.is_renamed = false;
+                progress.lacks_own_values = false;
                 progress.hub_epoch = sending.hub_epoch;
             }
+        }
+        if let Some((run, length)) = sending.restore
+            && bridge.link_progress(far_end).is_some_and(|progress| progress.acknowledged_offset >= length)
+        {
+            frame.restore_run = run;
+            sending.restore = None;
         }
         // A leaf answers a probe, and a hub begins one.
         frame.is_probe = mem::take(&mut receiving.owes_probe_answer) || sending.begin_probe();

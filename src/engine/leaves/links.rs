@@ -242,7 +242,7 @@ impl Links {
             progress.set_hub(author_of(&peer));
         }
         progress.on_linked(greeting.stored(), greeting.stored_gaps, log);
-        let LinkProgress { is_renamed, stored_gaps, hub_epoch, .. } = *progress;
+        let LinkProgress { is_renamed, lacks_own_values, stored_gaps, hub_epoch, .. } = *progress;
         // The log ID 0 means that there is no mark yet.
         let is_first_link = progress.received().log == 0;
         if is_first_link {
@@ -284,12 +284,18 @@ impl Links {
         if greeting.is_diskless {
             link.set_diskless();
         }
-        if is_renamed {
-            link.begin_with_new_name();
+        let ledger = bridge.ledger(&room)?;
+        if is_renamed || lacks_own_values {
+            link.send_owed_values(if lacks_own_values { ledger.counts.length } else { offset });
+        }
+        if let Some(restored) = ledger.leaf_links.restored
+            && link.far_end.is_hub()
+        {
+            link.report_restore(ledger.leaf_links.restore_run, restored.length);
         }
         // A hub of 0.7 has no epoch, and accepts no settings.
         if link.far_end.is_hub() && ![0, hub_epoch].contains(&greeting.epoch) {
-            link.begin_with_settings(greeting.epoch, bridge.ledger(&room)?.counts.length);
+            link.begin_with_settings(greeting.epoch, ledger.counts.length);
         }
         link.begin_with_missed(missed, resendable);
         self.leaf_faults.remove(&peer);

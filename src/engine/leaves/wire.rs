@@ -112,6 +112,10 @@ pub(crate) struct Frame {
     /// From a hub: a returned setting that the leaf has to send again, with its large payload.
     #[prost(message, optional, boxed, tag = "11")]
     pub(super) wanted: Option<Box<BridgedMessage>>,
+    /// From a leaf, once on each link: the run that stands for its latest restore. The hub answers a new one with
+    /// the leaf's own retained messages, so the leaf first waits until the hub has those of the backup.
+    #[prost(uint64, tag = "12")]
+    pub(super) restore_run: u64,
 }
 
 /// The kinds of a leaf's active faults. Their texts are not sent, since they can name files and addresses.

@@ -3,10 +3,13 @@
 
 use warren_sim::{Errno, Follower, World};
 
-use super::site::{REMEMBER, Site, read_until, retain, send};
+use super::{
+    restores::{back_up, restore},
+    site::{REMEMBER, Site, read_until, retain, send},
+};
 use crate::{
     numbered::{link_down, meet, restart},
-    room::{Member, private_room, seconds},
+    room::{MEMORY, Member, private_room, seconds},
     simulate, variants,
 };
 
@@ -48,8 +51,7 @@ fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
             send(world, hub, "to/valve/do", "end");
             restart(world, hub);
             world.reconnect(hub.machine, leaf.machine);
-            // The gaps stand for the restore, and for the unknown end of the hub's former run.
-            let expected = ["GAP", "close", "GAP", "60", "end"];
+            let expected = ["GAP", "close", "60", "end"];
             assert_eq!(read_until(world, &at_leaf, "end"), expected, "the leaf is online: {is_leaf_online}");
         });
     }
@@ -84,6 +86,49 @@ fn a_restored_hub_passes_on_only_the_commands_that_its_leaf_has_not_had() {
         read.retain(|text| text != "GAP");
         assert_eq!(read, ["in the backup", "after the backup", "while the hub is dead"]);
     });
+}
+
+#[test]
+fn a_leaf_gets_one_gap_and_the_commands_that_a_member_returns_after_other_messages_of_the_hub() {
+    for (starts, options) in variants([(1, REMEMBER), (0, MEMORY), (34, REMEMBER)]) {
+        simulate(|world| {
+            let [hub, member] = private_room(world, [REMEMBER; 2]);
+            let site = Site::with_hub(world, hub);
+            let hub = &site.hub;
+            let leaf = site.leaf(world, "valve", options);
+            let at_leaf = leaf.follow(world);
+            let mut at_member = member.follow(world);
+            send(world, hub, "to/valve/do", "first");
+            read_until(world, &at_leaf, "first");
+            back_up(world, hub);
+            site.cut_off(world, &leaf);
+            for _ in 0..starts {
+                restart(world, hub);
+                send(world, hub, "log", "no command");
+            }
+            send(world, &member, "to/valve/do", "of the member");
+            send(world, hub, "to/valve/do", "of the hub");
+            read_until(world, &at_member, "of the hub");
+
+            world.stop(member.machine);
+            restore(world, hub);
+            world.reconnect(hub.machine, leaf.machine);
+            send(world, &leaf, "valve/t", "reading");
+            let at_hub = hub.follow(world);
+            read_until(world, &at_hub, "reading");
+            world.run_for(seconds(60));
+            member.start(world);
+            at_member.resume(world);
+            read_until(world, &at_leaf, "of the member");
+            read_until(world, &at_leaf, "of the hub");
+            send(world, hub, "to/valve/do", "end");
+            let mut read = read_until(world, &at_leaf, "end");
+            read.sort();
+            assert_eq!(read, ["GAP", "end", "first", "of the hub", "of the member", "reading"]);
+            let gap = at_leaf.events(world).find(|event| event.is("gap")).expect("a gap");
+            assert_eq!(gap.text("peerId"), world.peer_id(hub.machine));
+        });
+    }
 }
 
 /// Has the hub give up two commands of a member whose disk fails. Returns the leaf's reader too.

@@ -184,9 +184,8 @@ impl RoomLink {
                 if let Event::Gap { count, peer, is_of_leaf, .. } = **gap {
                     // If the number of missing messages is unknown, `count` is 0.
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own_room.as_str());
-                    // A leaf also reports the losses of its hub under its own peer ID.
                     let is_own = peer.is_some() && peer == broker.local_peer && !is_of_leaf;
-                    self.has_lost_past |= is_own && count == 0 && broker.leaf.is_none();
+                    self.has_lost_past |= is_own && count == 0;
                     self.mirror.is_stale = true;
                     broker.has_gap = true;
                 }

@@ -58,6 +58,8 @@ pub(crate) struct FarEnd {
     /// The hashes of the scopes that the far end gets, the leaf's own first. A leaf gets `to/NAME` and `all`,
     /// and the hub gets `NAME`.
     scopes: Vec<u32>,
+    /// Whether the far end is a leaf that gets back the retained messages which it has published.
+    gets_own_values: bool,
 }
 
 /// The parts of the rooms that a link borrows.
@@ -75,12 +77,19 @@ impl FarEnd {
             peer,
             name: name.into(),
             scopes: vec![scope_hash(&leaf::scope_to(name)), scope_hash(leaf::ALL)],
+            gets_own_values: false,
         }
     }
 
     /// Describes the hub of this node, which is the leaf `own_name`.
     pub(crate) fn hub(room: Room, own_name: &str) -> Self {
-        FarEnd { room, peer: LinkProgress::HUB, name: own_name.into(), scopes: vec![scope_hash(own_name)] }
+        FarEnd {
+            room,
+            peer: LinkProgress::HUB,
+            name: own_name.into(),
+            scopes: vec![scope_hash(own_name)],
+            gets_own_values: false,
+        }
     }
 
     pub(crate) fn is_hub(&self) -> bool {
@@ -98,14 +107,16 @@ impl FarEnd {
     }
 
     /// Returns the subject under which a message of the log is sent, if the message is for the far end.
-    fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
+    /// `has_crossed` is whether this node has got the message over a link.
+    fn subject_on_wire<'s>(&self, subject: &'s str, has_crossed: bool) -> Option<&'s str> {
         if self.is_hub() {
             // The leaf's name is cut off, and the hub puts the enrolled one back: `NAME/temp` is sent as
             // `/temp`. Any name is accepted, since messages from before the enrolment may have an earlier
             // one.
-            (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..])
+            (!leaf::is_downward(subject) && !has_crossed).then(|| &subject[leaf::scope(subject).len()..])
         } else {
-            self.is_for_leaf(subject).then_some(subject)
+            let is_own = has_crossed && self.gets_own_values && leaf::scope(subject) == self.name;
+            (self.is_for_leaf(subject) || is_own).then_some(subject)
         }
     }
 
@@ -113,7 +124,8 @@ impl FarEnd {
     pub(crate) fn subject_in_room(&self, message: &BridgedMessage) -> Option<String> {
         let on_wire = message.subject.as_str();
         if self.is_hub() || message.voucher.is_some() {
-            self.is_for_leaf(on_wire).then(|| on_wire.into())
+            let is_own = self.is_hub() && message.voucher.is_some() && leaf::scope(on_wire) == self.name;
+            (self.is_for_leaf(on_wire) || is_own).then(|| on_wire.into())
         } else {
             leaf::scope(on_wire).is_empty().then(|| [&self.name, on_wire].concat())
         }
@@ -334,8 +346,8 @@ impl Bridge<'_> {
         offset
     }
 
-    /// Adds to `messages` the first settings within `offsets` that a far end may lack although it has passed
-    /// them. A renamed leaf lacks those for its new name, and a restored hub those that it has sent to this leaf.
+    /// Adds to `messages` the first retained messages within `offsets` that a far end may lack although it has passed
+    /// them. A renamed leaf lacks those for its new name, and a restored node those that it has sent to this one.
     pub(crate) fn read_owed_settings(
         &mut self,
         far: &FarEnd,
@@ -343,8 +355,11 @@ impl Bridge<'_> {
         messages: &mut VecDeque<BridgedMessage>,
     ) -> Read {
         if !far.is_hub() {
-            let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
-            return self.outbound.read_retained(&own, offsets, messages, self.shared);
+            let Some(progress) = self.link_progress(far) else { return Read::End };
+            let mut scopes = Vec::from_iter(progress.is_renamed.then(|| far.own_scope()));
+            scopes.extend(progress.lacks_own_values.then(|| scope_hash(&far.name)));
+            let owed = FarEnd { scopes, gets_own_values: true, ..far.clone() };
+            return self.outbound.read_retained(&owed, offsets, messages, self.shared);
         }
         let this_leaf = FarEnd::leaf(far.room.clone(), 0, &far.name);
         let read = self.outbound.read_retained(&this_leaf, offsets, messages, self.shared);

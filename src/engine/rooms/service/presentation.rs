@@ -54,6 +54,13 @@ fn present_with_repeats(room: &Room, batch: &mut Batch, shared: &Shared) {
     let is_earlier = batch.is_earlier();
     if let Some(message) = &mut batch.message {
         message.nick = batch.nick.clone();
+        // A leaf signs its hub's loss reports itself.
+        if features::LEAVES.is_built
+            && let Some(leaf) = shared.membership.leaf(room)
+            && message.lost_messages().is_some()
+        {
+            message.author = Some(leaf.hub);
+        }
         if let Some(links) = &mut message.links {
             // An edited message is shown under the ID of its original.
             message.id = links.original.unwrap_or(message.id);

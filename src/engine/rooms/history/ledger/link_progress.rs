@@ -54,9 +54,12 @@ pub(crate) struct LeafLinkStates {
     /// When this node began to run after its latest restore.
     #[prost(message, optional, tag = "8")]
     pub(crate) restored: Option<Moment>,
+    /// At a hub: the run and number of the latest command of its own that it passes on.
+    #[prost(message, required, tag = "9")]
+    pub(crate) own_command: Source,
 }
 
-/// A moment by both clocks of this node.
+/// A moment by both clocks of this node, and by its log.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Moment {
     #[prost(sint64, tag = "1")]
@@ -64,6 +67,9 @@ pub(crate) struct Moment {
     /// Milliseconds since 1970.
     #[prost(uint64, tag = "2")]
     pub(crate) time_ms: u64,
+    /// The length of the log.
+    #[prost(uint64, tag = "3")]
+    pub(crate) length: u64,
 }
 
 /// The progress of the link to one leaf, or to the hub.
@@ -150,6 +156,12 @@ pub(crate) struct LinkProgress {
     /// or the backup lacks the leaf. Its record of sources then says nothing of the commands in between.
     #[prost(bool, tag = "25")]
     pub(crate) has_partial_record: bool,
+    /// At a hub: the run that stands for the latest restore that the leaf has reported, or 0.
+    #[prost(uint64, tag = "26")]
+    pub(crate) leaf_restore_run: u64,
+    /// At a hub: whether that restore may have cost the leaf retained messages that it has published itself.
+    #[prost(bool, tag = "27")]
+    pub(crate) lacks_own_values: bool,
 }
 
 /// The latest command of each run, as a leaf of 0.7 has stored it.

@@ -3,7 +3,7 @@
 
 use prost::Message as _;
 
-use super::{Checkpoint, Counts, Ledger, undelivered::Undelivered};
+use super::{Checkpoint, Counts, Ledger, link_progress::Moment, undelivered::Undelivered};
 use crate::{
     base::model::dating::Steady,
     engine::rooms::history::{
@@ -210,8 +210,11 @@ impl Ledger {
         self.leaf_links.note_cuts(
             later.leaf_links.cut_run,
             later.leaf_links.restore_run,
-            later.leaf_links.restored,
+            later.leaf_links.restored.map(|moment| Moment { length, ..moment }),
         );
+        if later.leaf_links.own_command.run != 0 {
+            self.leaf_links.own_command = later.leaf_links.own_command;
+        }
         if let Some(prefixes) = &mut self.leaf_links.prefixes {
             prefixes.require_search(length..self.counts.length);
         }

@@ -3,16 +3,16 @@
 //!
 //! A hub sends each setting with a [`Voucher`]. When the hub has a new epoch, it may have forgotten settings.
 //! A leaf then refuses older versions, and returns its settings. The hub publishes those that are later than
-//! its own, if it has vouched for them itself.
+//! its own, if it has vouched for them itself. A restored leaf gets its own retained messages back.
 
 use prost::Message as _;
 
-use super::{Bridge, BridgedMessage, FarEnd};
+use super::{Bridge, BridgedMessage, FarEnd, outbound::decode};
 use crate::{
     base::{
         hash::sha256,
         logs,
-        model::{Room, Subject, cursor::author_of, dating},
+        model::{Room, Subject, cursor::author_of, dating, leaf},
     },
     engine::rooms::{
         provenance::{Source, Voucher},
@@ -39,6 +39,7 @@ impl Bridge<'_> {
         messages.retain_mut(|(message, _)| {
             let is_new = match &mut message.voucher {
                 None => message.source.is_none_or(|source| !self.has_message(&far.room, source)),
+                Some(_) if !leaf::is_downward(&message.subject) => self.lacks_own_value(&far.room, message),
                 Some(voucher) if far.is_hub() => {
                     voucher.hub = hub;
                     let own = self.outbound.voucher(&far.room, subject_hash(&message.subject));
@@ -59,9 +60,23 @@ impl Bridge<'_> {
         }
     }
 
-    /// Replaces by a gap the commands of which neither end knows whether this leaf is owed them: they precede both
-    /// the hub's restore and the leaf's own history.
-    fn withhold_doubtful_commands(&self, far: &FarEnd, messages: &mut Vec<Arrival>) {
+    /// Whether this leaf's restore has undone a retained message of its own, which the hub has returned.
+    fn lacks_own_value(&self, room: &Room, message: &BridgedMessage) -> bool {
+        let log = &self.shared.log;
+        let Some(own) = log.history().retained_value(room, subject_hash(&message.subject)) else {
+            return !message.bytes.is_empty();
+        };
+        let restored = log.leaf_links(room).and_then(|links| links.restored);
+        let own_message = decode(room, own, self.shared).and_then(|batch| batch.message);
+        let own_data = own_message.as_ref().and_then(|own| own.content.data());
+        restored.is_some_and(|restored| own.offsets().start < restored.length)
+            && own_data.is_none_or(|data| data.bytes != message.bytes)
+    }
+
+    /// Drops the commands of which neither end knows whether this leaf is owed them: they precede both the hub's
+    /// restore and the leaf's own history. A leaf that has had no gap for the restore gets one instead.
+    fn withhold_doubtful_commands(&mut self, far: &FarEnd, messages: &mut Vec<Arrival>) {
+        let mut has_gap = self.link_progress(far).is_some_and(|progress| progress.stored_gaps > 0);
         let Some(state) = self.shared.log.logged(&far.room) else { return };
         let mut history_age_ms = dating::age(state.order.listening.start, self.steady());
         // The steady clock has stood still while the leaf was off.
@@ -70,8 +85,8 @@ impl Bridge<'_> {
         {
             history_age_ms = history_age_ms.max(self.time_ms().saturating_sub(joined_ms));
         }
-        let mut has_gap = false;
         messages.retain_mut(|(message, _)| {
+            has_gap |= message.lost.is_some();
             if !message.may_be_forgotten || message.age_ms <= history_age_ms {
                 return true;
             }

@@ -17,7 +17,7 @@ use crate::{
         model::{
             Room, Timestamp,
             batch::{Appended, Batch, Origin},
-            cursor::author_of,
+            cursor::{SequenceNumber, author_of},
             leaf,
         },
     },
@@ -113,8 +113,9 @@ impl Outbound {
     /// together with the batch. `end` is the offset just after the batch.
     pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
         let batch = &appended.batch;
-        let lost = appended.lost_offsets();
+        let mut lost = appended.lost_offsets();
         let offset = appended.offset.unwrap_or(end);
+        let is_own = batch.author == shared.membership.local();
         repeats::record(room, batch, shared);
         self.prefixes.on_appended(room, batch, shared);
         let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
@@ -124,6 +125,14 @@ impl Outbound {
         // A node that has a position towards a hub is a leaf, and sends no commands.
         if ledger.is_ending || ledger.leaf_links.get(LinkProgress::HUB).is_some() {
             return;
+        }
+        // The leaves get one gap for all that a restore has cost this hub of its own messages.
+        let author = author_of(&batch.author);
+        if is_own
+            && ledger.run_order.precedes(author, ledger.leaf_links.restore_run, batch.place.run)
+                == Some(false)
+        {
+            lost = 0;
         }
         // `is_counted` is whether the command adds to a leaf's count of unacknowledged commands.
         let mut add_command = |subject: &str, offset: u64, count: u32, is_counted: bool| {
@@ -148,11 +157,14 @@ impl Outbound {
                 add_command(value.subject, offset, batch.messages, is_counted);
                 has_command = true;
             }
-            if has_command && !data.is_retained {
-                note_lateness(ledger, appended, offset);
+            // A setting that a leaf has returned says nothing about the order of this hub's commands.
+            let is_new_setting =
+                batch.is_own() && batch.message.as_ref().is_some_and(|new| new.taken_ms.is_none());
+            if has_command && (!data.is_retained || is_new_setting) {
+                note_lateness(ledger, appended, offset, is_own);
             }
         }
-        note_undelivered(ledger, appended, offset);
+        note_undelivered(ledger, batch, lost.into(), offset);
         if lost > 0 || has_command {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
@@ -410,7 +422,7 @@ impl Outbound {
     }
 }
 
-fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Batch> {
+pub(super) fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Batch> {
     decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
 }
 
@@ -431,12 +443,18 @@ fn add_value(index: &mut Index, room: &Room, batch: &Batch, shared: &Shared) {
         Some(voucher) if is_leaf => index.vouchers.insert(subject, voucher),
         _ => _ = index.vouchers.remove(&subject),
     }
-    // A hub sends the subjects that are addressed to leaves. A leaf sends all others, and may have to return
-    // its settings.
-    let is_outgoing = is_leaf || leaf::is_downward(data.subject.as_str());
+    // A hub sends the subjects that are addressed to leaves, and a leaf all others. Each may have to return the
+    // other's.
+    let is_outgoing = is_leaf || leaf::is_downward(data.subject.as_str()) || has_crossed(batch, shared);
     if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
         index.add_outgoing_value(scope, offset, subject);
     }
+}
+
+/// Whether this node has published a batch for the other end of a link.
+fn has_crossed(batch: &Batch, shared: &Shared) -> bool {
+    batch.author == shared.membership.local()
+        && batch.message.as_ref().is_some_and(|message| message.taken_ms.is_some())
 }
 
 fn offset_of(entry: &Entry) -> Option<u64> {
@@ -446,12 +464,10 @@ fn offset_of(entry: &Entry) -> Option<u64> {
 /// Records where a batch has commands that must not expire before their leaves have them, and where lost
 /// messages may have had some. A retained value outlasts its message anyway, and a command with QoS 0 is
 /// meant to expire.
-fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
-    let lost = u64::from(appended.lost_offsets());
+fn note_undelivered(ledger: &mut Ledger, batch: &Batch, lost: u64, offset: u64) {
     if lost > 0 {
         ledger.undelivered.add_command(offset - lost..offset, None, &ledger.leaf_links);
     }
-    let batch = &appended.batch;
     let data = batch.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| !data.is_retained) else { return };
     for value in data.values().filter(|value| value.qos != 0 && leaf::is_downward(value.subject)) {
@@ -460,13 +476,31 @@ fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
     }
 }
 
-/// Records whether a batch with unretained commands has arrived after later messages of its author.
-fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64) {
-    let Ledger { leaf_links, undelivered, .. } = ledger;
+/// Records whether a batch with commands has arrived after later messages of its author. `is_own` is whether that
+/// is this hub.
+fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64, is_own: bool) {
     let batch = &appended.batch;
+    let SequenceNumber { run, number } = batch.place;
     // The order of messages without a number is not promised.
-    let is_numbered = batch.place.run != 0;
-    if appended.is_late && is_numbered {
+    let mut is_late = appended.is_late && run != 0;
+    // A restored hub signs its leaves' readings before the members return its commands. Only a later command counts.
+    if is_own && ledger.leaf_links.restored.is_some() {
+        let latest = ledger.leaf_links.own_command;
+        let follows_latest = if latest.run == run {
+            latest.number < number
+        } else {
+            !ledger
+                .run_order
+                .may_precede(author_of(&batch.author), run, latest.run)
+                .unwrap_or(run < latest.run)
+        };
+        is_late &= !follows_latest;
+    }
+    let Ledger { leaf_links, undelivered, .. } = ledger;
+    if is_own && !is_late {
+        leaf_links.own_command = Source { run, number, skipped: 0 };
+    }
+    if is_late {
         let end = offset + u64::from(batch.messages);
         leaf_links
             .late
@@ -510,7 +544,7 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
         return messages;
     }
     for (index, value) in (0u32..).zip(data.values()) {
-        if let Some(subject) = far.subject_on_wire(value.subject) {
+        if let Some(subject) = far.subject_on_wire(value.subject, has_crossed(&batch, shared)) {
             let mut message = BridgedMessage {
                 subject: subject.into(),
                 end: first + u64::from(index) + 1,

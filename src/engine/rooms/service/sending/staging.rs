@@ -128,7 +128,8 @@ impl Sending {
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
     /// and leaves have to be sent a gap.
     pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
-        let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms() };
+        let length = shared.log.logged(room).map_or(0, |state| state.order.ledger.counts.length);
+        let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms(), length };
         // `staging` is absent in a build without leaves.
         if self.staging.get().is_some()
             && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
