@@ -248,7 +248,6 @@ impl Node {
             RoomServices::open(config, &key, choices.nick(), &streams, &event_bus, &mut handle)
         });
         let peering = settings::connections(config);
-        let given_up = outbound.given_up.clone();
         let bootstrap = without_self(&config.bootstrap, local);
         let carriers = side.as_ref().map(transport::Side::carriers);
         let meeting = meeting::new(config, &key, side.as_ref());
@@ -258,7 +257,7 @@ impl Node {
             listening: Listening::new(&config.listen, now),
             browsers,
             connections: Connections::from_settings(
-                peering, local, bootstrap, &streams, now, given_up, carriers,
+                peering, local, bootstrap, &streams, now, &outbound, carriers,
             ),
             old_peers: OldPeers::default(),
             paths,

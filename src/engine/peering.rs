@@ -40,7 +40,7 @@ use crate::{
             address_book::{Book, Source, store::Store},
             bootstrap::BootstrapPeers,
             checks::{Checked, Checks, NetworkWatch},
-            limits::{CHECK_TIMEOUT, CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
+            limits::{CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
             same_key::{self, SameKey},
             table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
         },
@@ -51,7 +51,7 @@ use crate::{
         resolved::Resolution,
         scope::{self, Networks, Prefix, peer_of},
         server_name::ServerName,
-        transport::{Carriers, egress, tcp},
+        transport::{Carriers, Outbound, arrivals::Arrivals, egress, tcp},
     },
 };
 
@@ -153,6 +153,8 @@ pub(crate) struct Connections {
     dead_connections: tcp::DeadConnections,
     /// The transport's QUIC connections, which know when a packet has last arrived.
     carriers: Option<Arc<Carriers>>,
+    /// The same for its other connections.
+    arrivals: Arrivals,
 }
 
 /// Maximum number of characters that are kept of a peer's agent version, so that it fits on a line.
@@ -280,7 +282,7 @@ impl Connections {
         bootstrap: impl Iterator<Item = Multiaddr>,
         streams: &Streams,
         now: Instant,
-        dead_connections: tcp::DeadConnections,
+        outbound: &Outbound,
         carriers: Option<Arc<Carriers>>,
     ) -> Self {
         let mut book = Book::new(local);
@@ -317,8 +319,9 @@ impl Connections {
             same_key: SameKey::new(streams, settings.faults),
             streams: streams.clone(),
             lease_due: None,
-            dead_connections,
+            dead_connections: outbound.given_up.clone(),
             carriers,
+            arrivals: outbound.arrivals.clone(),
         }
     }
 
@@ -605,17 +608,12 @@ impl Connections {
     fn on_checked(&mut self, checked: Checked, network: &mut dyn Network, now: Instant) {
         // `is_alive`: the ping finished in time, even with an error. `is_echoed`: the peer answered it.
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
+        let is_busy = !is_alive && self.is_busy(&peer, id, network, now);
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         // A browser may be asleep, as with a hidden page, so a missing answer does not count against it.
         let is_alive = is_alive || entry.may_sleep() || stalls::is_judged_by_stalls(entry, id);
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
-        // A ping waits behind the data that fills a slow link, and for a busy peer. While that data moves, or any
-        // packets arrive, the connection is not dead.
-        let is_heard = || {
-            connection.is_direct_quic()
-                && self.carriers.as_ref().is_some_and(|all| all.hears(&peer, CHECK_TIMEOUT, now))
-        };
-        if !is_alive && (self.is_strained || network.is_taking(&peer, id) || is_heard()) {
+        if !is_alive && is_busy {
             return self.checks.request(peer, id, entry.rtt);
         }
         connection.is_alive = is_alive;

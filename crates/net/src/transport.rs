@@ -28,6 +28,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 
+#[doc(hidden)]
+pub mod arrivals;
 #[cfg_attr(not(feature = "dns"), path = "transport/inert/dns.rs")]
 pub mod dns;
 #[doc(hidden)]
@@ -168,6 +170,8 @@ pub struct Outbound {
     pub proxy: proxy::Proxy,
     /// The remote addresses of connections that the node considers dead and has not dropped yet.
     pub given_up: tcp::DeadConnections,
+    /// When bytes last arrived on the connections other than QUIC's.
+    pub arrivals: arrivals::Arrivals,
 }
 
 /// A transport, with the parts that its swarm needs.

@@ -134,7 +134,7 @@ impl Node {
                 EventKind::Identified(info) => self.on_identified(peer, connection, &info, now),
                 EventKind::Pinged(result) => {
                     let event = ping::Event { peer, connection, result };
-                    if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm) {
+                    if let Some(rtt) = self.connections.on_ping(event, &mut self.swarm, now) {
                         self.api.metrics.pinged(rtt);
                     }
                 }

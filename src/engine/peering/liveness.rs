@@ -17,7 +17,10 @@ use super::{Connections, Network, dialer::one_circuit_each, limits};
 use crate::{
     base::logs,
     net::{
-        connections::{limits::DIAL_ADDRESSES, table::ConnectedPeer},
+        connections::{
+            limits::{CHECK_TIMEOUT, DIAL_ADDRESSES},
+            table::ConnectedPeer,
+        },
         gossip::link,
         scope,
     },
@@ -170,7 +173,12 @@ impl Connections {
     }
 
     /// Handles the result of a regular ping, and returns the round-trip time if it has succeeded.
-    pub(crate) fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
+    pub(crate) fn on_ping(
+        &mut self,
+        event: ping::Event,
+        network: &mut dyn Network,
+        now: Instant,
+    ) -> Option<Duration> {
         let ping::Event { peer, connection, result } = event;
         match result {
             Ok(rtt) => {
@@ -182,14 +190,30 @@ impl Connections {
             // Without pings, a peer whose program hangs is detected only over QUIC. Every transport still
             // detects a dead link.
             Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
-            // Keep the connection: the ping has waited for the CPU, or behind data that fills a slow link.
-            Err(_) if self.is_strained || network.is_taking(&peer, connection) => {}
+            Err(_) if self.is_busy(&peer, connection, network, now) => {}
             Err(e) => {
                 logs::info!("{peer} does not answer, closing the connection: {e}");
                 network.close(connection);
             }
         }
         None
+    }
+
+    /// Whether a late ping does not show that a connection is dead. A ping waits for the CPU, and behind the data
+    /// that fills a slow link. While that data moves, or any bytes arrive, the connection is alive.
+    pub(super) fn is_busy(
+        &self,
+        peer: &PeerId,
+        id: ConnectionId,
+        network: &dyn Network,
+        now: Instant,
+    ) -> bool {
+        let connection = self.table.peers.get(peer).and_then(|entry| entry.connections.get(&id));
+        let is_heard = connection.is_some_and(|connection| match &self.carriers {
+            Some(carriers) if connection.is_direct_quic() => carriers.hears(peer, CHECK_TIMEOUT, now),
+            _ => self.arrivals.hears(peer, &connection.addr, CHECK_TIMEOUT, now),
+        });
+        is_heard || self.is_strained || network.is_taking(peer, id)
     }
 
     /// Schedules a check of all connections after a short delay, since addresses and routes change one after

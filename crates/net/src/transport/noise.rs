@@ -12,6 +12,7 @@ use std::{
     io,
     pin::Pin,
     task::{Context, Poll},
+    time::Instant,
 };
 
 use futures::{AsyncRead, AsyncWrite};
@@ -23,7 +24,7 @@ use libp2p::{
 };
 
 use self::growth::Growth;
-use super::{Unsecured, limits};
+use super::{Unsecured, arrivals::Inflow, limits};
 
 /// Maximum number of reads of 8 KiB that Noise makes before it yields to other tasks. It is twice as many as
 /// yamux makes, so that honest traffic seldom reaches this bound.
@@ -31,7 +32,7 @@ const NOISE_READS: usize = 2 * limits::YAMUX_READS;
 
 pub(super) const PROTOCOL: &str = "/noise";
 
-/// Authenticates the peer, and returns it with the encrypted stream.
+/// Authenticates the peer, and returns it with the encrypted stream. `inflow` records the traffic on `io`.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the peer violates the protocol or does not prove its key; otherwise the
@@ -40,8 +41,9 @@ pub(super) async fn secure(
     io: Unsecured,
     config: &Config,
     is_initiator: bool,
+    inflow: Inflow,
 ) -> io::Result<(PeerId, Unsecured)> {
-    let io = Yielding { io, reads: 0, growth: Growth::default() };
+    let io = Yielding { io, reads: 0, growth: Growth::default(), inflow };
     let handshake = if is_initiator {
         config.clone().upgrade_outbound(io, PROTOCOL)
     } else {
@@ -62,6 +64,7 @@ struct Yielding {
     reads: usize,
     /// Pauses reading if Noise's buffer is about to grow while memory is exhausted.
     growth: Growth,
+    inflow: Inflow,
 }
 
 impl AsyncRead for Yielding {
@@ -75,6 +78,7 @@ impl AsyncRead for Yielding {
         };
         if let Poll::Ready(Ok(count)) = read {
             self.growth.on_read(&buf[..count]);
+            self.inflow.on_received(count, Instant::now());
         }
         self.reads = if read.is_ready() { self.reads + 1 } else { 0 };
         read
@@ -83,6 +87,7 @@ impl AsyncRead for Yielding {
 
 impl AsyncWrite for Yielding {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.inflow.on_sent();
         Pin::new(&mut self.io).poll_write(cx, buf)
     }
 

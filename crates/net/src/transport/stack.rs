@@ -24,8 +24,8 @@ use libp2p::{
 use warren_base::timeout::timeout_or;
 
 use super::{
-    Outbound, Unsecured, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic, upgrade::upgrade,
-    yamux,
+    Outbound, Unsecured, arrivals::Inflow, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic,
+    upgrade::upgrade, yamux,
 };
 use crate::{features, scope, unread::Budget};
 
@@ -98,8 +98,13 @@ impl Stack {
                 });
                 // The address of a relay that was dialled by name contains no IP.
                 let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-                let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
-                let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
+                let inflow = Inflow::default();
+                let yamux =
+                    yamux::Config { origin, budget: Arc::clone(&self.budget), inflow: inflow.clone() };
+                let arrivals = self.outbound.arrivals.clone();
+                let addr = addr.clone();
+                let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer)
+                    .inspect_ok(move |(peer, _)| arrivals.add(*peer, addr, inflow));
                 let timeout_error = || Err(io::Error::other("Timeout has been reached"));
                 timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, timeout_error).boxed()
             }

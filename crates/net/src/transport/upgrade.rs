@@ -24,7 +24,8 @@ pub(super) async fn upgrade(
     is_dialer: bool,
 ) -> io::Result<(PeerId, StreamMuxerBox)> {
     let io = negotiate(stream.await?, noise::PROTOCOL, is_dialer).await.map_err(failed)?;
-    let (peer, io) = noise::secure(Unsecured::new(io), &noise, is_dialer).await.map_err(failed)?;
+    let inflow = yamux.inflow.clone();
+    let (peer, io) = noise::secure(Unsecured::new(io), &noise, is_dialer, inflow).await.map_err(failed)?;
     let io = negotiate(io, "/yamux/1.0.0", is_dialer).await.map_err(failed)?;
     Ok((peer, StreamMuxerBox::new(yamux.muxer(io, is_dialer))))
 }

@@ -48,15 +48,18 @@ use warren_base::{delay::Delay, mutex::Mutex};
 
 use self::{
     core::Core,
-    frame::{HEADER_BYTES, Header, Kind, PROTOCOL_ERROR},
+    frame::{HEADER_BYTES, Header, Kind, PROTOCOL_ERROR, SYN},
 };
 pub use self::{error::Error, stream::Stream};
-use super::limits;
+use super::{arrivals::Inflow, limits};
 use crate::unread::{Budget, Holder, Share, bulk};
 
 /// Maximum number of bytes between two flushes, which Noise encrypts together: one full frame, or several
 /// small ones.
 const MESSAGE_BYTES: usize = limits::YAMUX_FRAME_BYTES + HEADER_BYTES;
+
+/// The value of a ping that is a [receipt](super::arrivals). The ping that measures the round trip has 0.
+const RECEIPT: u32 = 1;
 
 /// The settings from which the [`Muxer`] of an authenticated connection is made.
 #[derive(Clone)]
@@ -64,6 +67,7 @@ pub(super) struct Config {
     /// The IP address that received bytes come from.
     pub(super) origin: IpAddr,
     pub(super) budget: Arc<Budget>,
+    pub(super) inflow: Inflow,
 }
 
 impl Config {
@@ -78,6 +82,7 @@ impl Config {
         Muxer {
             io,
             shared,
+            inflow: self.inflow,
             frame: Vec::new(),
             written: 0,
             unflushed: 0,
@@ -131,6 +136,8 @@ impl Holder for Shared {
 pub struct Muxer<C> {
     io: C,
     shared: Arc<Shared>,
+    /// Decides when a receipt is due.
+    inflow: Inflow,
     /// The frame that is being written. If it is empty, the next frame is taken from the core.
     frame: Vec<u8>,
     /// The number of bytes of `frame` that are written already.
@@ -178,6 +185,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
     /// Sends frames like [`Self::poll_frames`]. Returns `Ready` with the reason when the connection has
     /// ended.
     fn poll_send_until_end(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
+        if self.frame.is_empty() && self.inflow.take_is_receipt_due() {
+            self.frame = Header::of_connection(Kind::Ping, SYN, RECEIPT).encode().into();
+        }
         match ready!(self.poll_frames(cx)) {
             Ok(()) => Poll::Ready(Error::Closed),
             Err(error) => Poll::Ready(error),

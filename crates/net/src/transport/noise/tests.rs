@@ -13,8 +13,8 @@ fn config(key: &Keypair) -> Config {
 fn connect(initiator: &Config, responder: &Config) -> [io::Result<(PeerId, Unsecured)>; 2] {
     let (near, far) = duplex();
     block_on(join(
-        secure(Unsecured::new(near), initiator, true),
-        secure(Unsecured::new(far), responder, false),
+        secure(Unsecured::new(near), initiator, true, Inflow::default()),
+        secure(Unsecured::new(far), responder, false, Inflow::default()),
     ))
     .into()
 }
@@ -62,6 +62,7 @@ fn a_peer_with_another_prologue_is_refused() {
 #[test]
 fn a_peer_that_never_pauses_lets_other_tasks_run() {
     let mut stream = Yielding {
+        inflow: Inflow::default(),
         io: Unsecured::new(Cursor::new(vec![0; 3 * NOISE_READS])),
         reads: 0,
         growth: Default::default(),

@@ -81,7 +81,8 @@ pub(super) async fn accept(
     let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(is_inbound, Weak::new());
     let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
     let is_initiator = false;
-    let (peer, mut stream) = noise::secure(Unsecured::new(stream), &noise, is_initiator).await?;
+    let (peer, mut stream) =
+        noise::secure(Unsecured::new(stream), &noise, is_initiator, Default::default()).await?;
     stream.close().await?;
     connection.session = Some(Session { request, _handshake: Mutex::new(stream), lingering: Arc::default() });
     server.handshakes.on_browser(quic_multiaddr(remote).with(Protocol::WebTransport));

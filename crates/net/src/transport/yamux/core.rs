@@ -184,6 +184,7 @@ impl Core {
             }
             Kind::Ping => {
                 if bulk::IS_BUILT
+                    && header.length != super::RECEIPT
                     && let RoundTrip::Asked(asked) = self.round_trip
                 {
                     self.round_trip = RoundTrip::Known(now.saturating_duration_since(asked));

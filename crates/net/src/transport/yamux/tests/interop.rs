@@ -89,7 +89,8 @@ impl Peer {
 }
 
 fn ours(budget: &Arc<Budget>, io: Socket, is_client: bool) -> StreamMuxerBox {
-    let config = Config { origin: Ipv4Addr::LOCALHOST.into(), budget: Arc::clone(budget) };
+    let config =
+        Config { origin: Ipv4Addr::LOCALHOST.into(), budget: Arc::clone(budget), inflow: Default::default() };
     StreamMuxerBox::new(config.muxer(io, is_client))
 }
 
@@ -110,7 +111,8 @@ fn a_connection_whose_peer_never_agreed_on_yamux_can_be_closed() {
             far.write_all(answer).await.expect("writes");
             far.get_ref().shutdown(Shutdown::Write).expect("connected");
             let budget = Budget::new(limits::UNREAD_BYTES);
-            let mut muxer = Config { origin: Ipv4Addr::LOCALHOST.into(), budget }.muxer(io, true);
+            let mut muxer = Config { origin: Ipv4Addr::LOCALHOST.into(), budget, inflow: Default::default() }
+                .muxer(io, true);
             assert!(matches!(poll_fn(|cx| muxer.poll_unpin(cx)).await, Err(Error::Io(_))));
             assert!(matches!(poll_fn(|cx| muxer.poll_unpin(cx)).await, Err(Error::Closed)));
             assert!(muxer.close().await.is_ok());
