@@ -2,6 +2,8 @@
 //! goes on writing. Each reader must get exactly the messages since it began, and promptly unless it wants
 //! the past.
 
+mod clocks;
+
 use std::time::Duration;
 
 use warren_base::testing::effort;
@@ -237,7 +239,7 @@ fn play(world: &mut World, plan: &Plan) {
 
 #[test]
 fn a_reader_that_begins_now_gets_new_messages_while_the_past_is_fetched() {
-    for seed in warren_sim::seeds(0..effort(2, 48)) {
+    for seed in warren_sim::seeds(0..effort(3, 48)) {
         let plan = Plan::draw(seed);
         warren_sim::simulate(env!("CARGO_BIN_EXE_warren"), seed, |world| play(world, &plan));
     }

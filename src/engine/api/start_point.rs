@@ -191,9 +191,7 @@ impl StartPoint {
     fn wants_above_floor(&self, message: &MessageInfo) -> bool {
         let MessageInfo { end, written, offset, .. } = *message;
         // `written.at` is the latest possible time, so it is proof only if it is exact.
-        // A time that comes from the author's clock is rounded twice, which must not cost the reader a message.
-        let rounding_ms = if written.is_shown_time_trusted { ROUNDING_MS.cast_signed() } else { 0 };
-        let is_dated_after_beginning = written.at.saturating_add(rounding_ms) >= self.beginning.steady;
+        let is_dated_after_beginning = written.at >= self.beginning.steady;
         let follows_restart = offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
         // A reader that has got a later message of the author has overtaken this one, unless the author's
         // clock has been set back since.

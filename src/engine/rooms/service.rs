@@ -353,6 +353,9 @@ impl Rooms {
         if ended.sweep.is_some() && ended.by_numbers.is_none() {
             recovery::reach_back_for(&ended.room, &ended.window, &mut self.shared);
         }
+        if ended.by_numbers.is_none() && !ended.envelopes.is_empty() {
+            readers::on_messages_without_ages(&ended.room, &self.shared);
+        }
         let fetched = Fetched::new(ended, &self.shared);
         if fetched.is_done() {
             self.on_validated(&fetched);

@@ -9,7 +9,7 @@ use crate::{
     base::model::{
         Timestamp,
         batch::{Batch, Origin},
-        cursor::{Author, author_of},
+        cursor::{Author, Position, author_of},
     },
     engine::api::{
         delivery::Delivery,
@@ -36,6 +36,20 @@ impl Feed {
     pub(super) fn next_number_in_begun(&self, author: Author, run: u64) -> Option<u32> {
         let read = self.cursor.position(author, run)?;
         (run != 0 && read.time > Timestamp::default()).then_some(read.next.number)
+    }
+
+    /// Makes a follower that wants no past begin the run of `position` where the log stood when it followed, so
+    /// that it gets all later messages, whatever their dates.
+    pub(crate) fn begin_at_floor(&mut self, mut position: Position, now: Timestamp) {
+        let floor = self.cursor.floor(position);
+        let is_from_now =
+            self.start_point().is_some_and(|start_point| start_point.beginning_from_now().is_some());
+        let is_past_floor =
+            |read: &Position| read.next.run >= position.next.run && read.time > Timestamp::default();
+        if floor > 0 && is_from_now && !self.cursor.of_author(position.author).any(is_past_floor) {
+            position.next.number = floor.max(self.next_number_in(position).unwrap_or(0));
+            self.cursor.advance(position, now);
+        }
     }
 
     /// Queues a batch that [`Self::readable`] has returned.

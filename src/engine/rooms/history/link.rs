@@ -81,14 +81,6 @@ pub(crate) struct News {
     pub(crate) asked_at: Steady,
 }
 
-impl News {
-    /// Returns how long the peer may take to answer wants that are sent at `sent_at`: as long as the exchange
-    /// has taken until then.
-    pub(crate) fn answer_time(self, sent_at: Steady) -> Steady {
-        sent_at - self.asked_at
-    }
-}
-
 impl Link {
     /// Asks the node's loop for data, and waits for the answer.
     ///

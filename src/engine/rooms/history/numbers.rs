@@ -23,7 +23,8 @@
 //! ```
 //! Ages are milliseconds: see [`Dating`]. In a step with messages, `handled` is 1 if another one follows, and
 //! 2 if the rest is left for the next exchange. If both windows say that messages are paced, it can also be 3:
-//! another step follows once the other side has answered with an empty one.
+//! another step follows once the other side has answered with an empty one. The first step with messages also
+//! says how long after its wants the side has measured the ages, so that a slow transfer does not blur them.
 
 use super::{
     ledger::{Checkpoint, Ledger},

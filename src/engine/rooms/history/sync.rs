@@ -104,6 +104,10 @@ pub(crate) struct Step {
     /// In a private room: the keys that the peer may lack for the envelopes of this step and of later ones.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) keys: Vec<u8>,
+    /// In the first step with messages by numbers: the milliseconds from the side's wants until it measured the
+    /// ages of its messages.
+    #[prost(uint32, optional, tag = "6")]
+    pub(super) measured_after: Option<u32>,
 }
 
 /// The peer does not follow the protocol, or the exchange is longer than honest peers need.

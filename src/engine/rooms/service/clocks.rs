@@ -104,31 +104,24 @@ impl Clocks {
     }
 
     /// Dates a message whose age a neighbour has reported when it passed the message on from its history.
-    /// `dating` is that report, which may have travelled for up to `travel_ms` milliseconds.
+    /// `dating` is that report, which has travelled for at least `travel_ms` milliseconds.
+    ///
+    /// No time of day moves the result, since a slow clock would hide the message from a reader that began
+    /// before it was written.
     pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
-        let at_by_shown_time = self.steady_at(shown_ms);
-        if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {
-            dating.is_shown_time_trusted = true;
-        }
-        // If the shown time is earlier than the reported one, it replaces that in two cases: the travel time
-        // explains the difference, or the report is inexact while the shown time and this node's clock are
-        // both trusted.
-        let is_within_travel_time = at_by_shown_time >= dating.at - travel_ms;
-        let is_shown_time_better =
-            dating.is_shown_time_trusted && !dating.is_exact && self.hybrid.is_confirmed();
-        if is_within_travel_time || is_shown_time_better {
-            dating.at = dating.at.min(at_by_shown_time);
-        }
+        dating.at -= travel_ms;
+        dating.is_shown_time_trusted |= dating.is_exact && self.is_shown_time_near(shown_ms, dating.at);
         dating
     }
 
-    /// Like [`Self::date_by_age`], for a message that a reader waits for. Its age has probably travelled for
-    /// at least `travel_ms`. The later of that estimate and the shown time counts, so that neither a slow
-    /// neighbour nor a slow clock alone can date the message before that reader began.
-    pub(super) fn date_news(&self, dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
-        let estimate = self.steady_at(shown_ms).max(dating.at - travel_ms);
-        let dating = self.date_by_age(dating, shown_ms, 0);
-        Dating { at: dating.at.min(estimate), ..dating }
+    /// Returns when a message was probably written. If a restart has hidden some of its age, its shown time
+    /// counts, provided that both that time and this node's clock are trusted.
+    pub(super) fn probable_time(&self, dating: Dating, shown_ms: u64) -> Steady {
+        if dating.is_shown_time_trusted && !dating.is_exact && self.hybrid.is_confirmed() {
+            dating.at.min(self.steady_at(shown_ms))
+        } else {
+            dating.at
+        }
     }
 
     /// Returns the age of a retained message by the time of day, if a restart has hidden some of its age, and

@@ -30,7 +30,7 @@ use crate::{
         model::{
             Room, Timestamp,
             batch::{Appended, Batch, Origin},
-            cursor::author_of,
+            cursor::{Position, author_of},
             leaf,
         },
     },
@@ -309,6 +309,18 @@ pub(super) fn load_backlog(room: &Room, end: u64, shared: &mut Shared) {
             }
         });
     }
+}
+
+/// Handles a neighbour that has sent messages without their ages, as keepers and member pages do. Nothing then
+/// shows where a reader that wants no past has begun, so it gets the rest of each run that was under way.
+pub(super) fn on_messages_without_ages(room: &Room, shared: &Shared) {
+    let Some(state) = shared.log.logged(room) else { return };
+    shared.membership.event_bus().each_feed(room, &mut |feed| {
+        for run in state.order.ledger.runs() {
+            let position = Position::new(author_of(&run.author), run.time, run.place());
+            feed.begin_at_floor(position, shared.clocks.time());
+        }
+    });
 }
 
 /// Gives new start points to the readers that are still connected from before this node left a room.

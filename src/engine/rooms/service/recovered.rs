@@ -11,14 +11,13 @@ use crate::{
         model::{
             Room,
             batch::{Batch, Origin},
-            dating::Steady,
         },
     },
     engine::{
         limits::HISTORY_YOUNG,
         rooms::{
             envelope::Header,
-            history::{Entry, limits::BORROWED_TIME_LAG, window::Window},
+            history::{Entry, limits::BORROWED_TIME_LAG},
         },
     },
     net::gossip::message_id,
@@ -27,11 +26,6 @@ use crate::{
 /// How a message was fetched.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
-    /// How long the exchange that brought the message has taken.
-    exchange_duration: Steady,
-    /// Whether no earlier start of this node has had the message: the disk would know, or the message is still
-    /// in its author's queue.
-    is_first_arrival: bool,
     /// Whether the neighbour that sent the message is its author.
     is_from_author: bool,
     /// Whether gossip has already delivered the message, perhaps before this node left the room and came
@@ -40,19 +34,9 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    /// Describes a batch that `peer` has sent, whose greeting had this `window`.
-    pub(super) fn new(
-        batch: &Batch,
-        peer: &PeerId,
-        window: &Window,
-        exchange_duration: Steady,
-        was_live: bool,
-        shared: &Shared,
-    ) -> Self {
-        let is_from_author = batch.author == *peer;
-        let is_queued = is_from_author && window.waiting_from.is_some_and(|from| batch.time >= from);
-        let is_first_arrival = is_queued || shared.log.stores_before_acknowledging();
-        Fetch { exchange_duration, is_first_arrival, is_from_author, was_live }
+    /// Describes a batch that `peer` has sent.
+    pub(super) fn new(batch: &Batch, peer: &PeerId, was_live: bool) -> Self {
+        Fetch { is_from_author: batch.author == *peer, was_live }
     }
 }
 
@@ -111,13 +95,7 @@ fn is_only_late(batch: &Batch, fetch: Fetch, state: &LoggedRoom, clocks: &Clocks
     if (earliest.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead)) {
         return true;
     }
-    // The report of the age may have travelled for as long as the exchange has taken. That doubt counts only if
-    // readers may have had the message before a restart, since live readers would lose it without a gap.
-    let travel_ms = if fetch.is_first_arrival { 0 } else { fetch.exchange_duration };
-    let oldest_age = batch.written.age(clocks.steady() + travel_ms);
-    batch.written.is_exact
-        && oldest_age <= max_age
-        && (fetch.is_from_author || state.order.vouches_for(batch))
+    batch.written.is_exact && (fetch.is_from_author || state.order.vouches_for(batch))
 }
 
 /// Applies the replacements that a valid correction carries.

@@ -15,7 +15,7 @@ use crate::{
             Room, Timestamp,
             batch::{Batch, Origin},
             cursor::{SkippedRange, author_of},
-            dating::{Dating, Steady, millis},
+            dating::{Dating, Steady},
         },
     },
     engine::{
@@ -73,8 +73,9 @@ pub(super) fn accept_if_lost(
 
     let now = shared.clocks.now();
     let mut entry = Entry::of(&envelope, id, data);
+    let travel_ms = 0;
     entry.said = match dating {
-        Some(dating) => shared.clocks.date_by_age(dating, entry.shown_ms(), millis(now - ended.began)),
+        Some(dating) => shared.clocks.date_by_age(dating, entry.shown_ms(), travel_ms),
         None => shared.clocks.date_by_time(entry.shown_ms()),
     };
     entry.arrived = shared.clocks.steady();

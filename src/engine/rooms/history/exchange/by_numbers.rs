@@ -13,7 +13,10 @@ use futures::{AsyncRead, AsyncWrite};
 use super::{Ended, LentKeys, read, read_with_timeout, write};
 use crate::{
     base::{
-        model::{MessageId, dating::Steady},
+        model::{
+            MessageId,
+            dating::{Steady, millis},
+        },
         protobuf::{varints, write_varints},
     },
     engine::rooms::{
@@ -58,6 +61,9 @@ const ANOTHER_BURST: u32 = 3;
 /// The value of `handled` in the last step with messages if all wanted messages were sent.
 const NO_MORE_MESSAGES: u32 = 0;
 
+/// Milliseconds by which the rounding of both sides' steady times can make an age too great.
+const ROUNDING_MS: Steady = 2;
+
 /// The outcome of a comparison by numbers.
 #[derive(Default)]
 pub(crate) struct ByNumbers {
@@ -79,7 +85,7 @@ pub(crate) struct ByNumbers {
     pub(crate) first_own_reading: Option<Steady>,
     /// The peer's encoded runs, if this node has asked only for news.
     pub(crate) runs: Vec<u8>,
-    /// For news, the time by which the peer should have measured the ages of its messages.
+    /// The latest time at which the peer can have measured the ages in `datings`.
     pub(crate) answered_by: Option<Steady>,
 }
 
@@ -116,7 +122,6 @@ pub(super) async fn compare(
     }
     let own_wants = link.get(room, peer, Need::Wants(peer_runs)).await?;
     outcome.lost = own_wants.found.lost;
-    outcome.answered_by = link.news.map(|news| own_wants.now + news.answer_time(own_wants.now));
     let peer_wants = trade_ranges(stream, own_wants.bytes).await?;
     // A burst is acknowledged after a round trip, which is about as long as the runs and wants have taken. A
     // much longer one is due to full buffers, which larger bursts would make worse.
@@ -126,6 +131,7 @@ pub(super) async fn compare(
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }
     };
+    let wants_arrived = Instant::now();
     let messages = link
         .get_for(room, peer, is_peer_staying, Need::Messages(peer_wants, max_bytes(is_initiator)))
         .await?;
@@ -133,13 +139,22 @@ pub(super) async fn compare(
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
         if is_sending {
-            send(stream, &messages, burst_time).await?;
+            send(stream, &messages, messages.now - own_wants.now, burst_time).await?;
             continue;
         }
         let max_bytes = max_bytes(!is_initiator);
-        let has_more_messages =
-            receive(stream, max_bytes, &mut ended.envelopes, &mut outcome.datings, &mut ended.lent_keys)
-                .await?;
+        let first: Step = read_with_timeout(stream).await?;
+        let measured_after = first.measured_after.map_or(millis(wants_arrived.elapsed()), Steady::from);
+        outcome.answered_by = Some(messages.now + measured_after + ROUNDING_MS);
+        let has_more_messages = receive(
+            stream,
+            first,
+            max_bytes,
+            &mut ended.envelopes,
+            &mut outcome.datings,
+            &mut ended.lent_keys,
+        )
+        .await?;
         let has_more_runs = peer_header.is_some_and(|(_, has_more_runs)| has_more_runs);
         outcome.has_more = has_more_messages || has_more_runs;
         outcome.checkpoint =
@@ -162,22 +177,24 @@ async fn trade_ranges(
     Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }
 
-/// Sends the wanted messages, in as many steps as they need.
+/// Sends the wanted messages, in as many steps as they need. See [`Step::measured_after`].
 ///
 /// With `burst_time`, they are sent in bursts that are acknowledged after about that time. Otherwise they
 /// would fill the buffers of a slow link, where new messages would wait behind them.
 async fn send(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     messages: &DataResponse,
+    measured_after: Steady,
     burst_time: Option<Duration>,
 ) -> io::Result<()> {
     let mut burst_bytes = if burst_time.is_some() { MIN_BURST_BYTES } else { usize::MAX };
     let mut burst_began = Instant::now();
     let mut sent_bytes = 0;
     let mut entries = messages.found.entries.iter();
-    let mut keys = messages.keys.clone();
+    let measured_after = if entries.len() > 0 { measured_after.try_into().ok() } else { None };
+    let mut first = Step { keys: messages.keys.clone(), measured_after, ..Step::default() };
     loop {
-        let mut step = Step { keys: std::mem::take(&mut keys), ..Step::default() };
+        let mut step = std::mem::take(&mut first);
         while step.envelopes.len() < MESSAGES_STEP_BYTES.min(burst_bytes - sent_bytes)
             && let Some(entry) = entries.next()
         {
@@ -207,17 +224,17 @@ async fn send(
     }
 }
 
-/// Receives up to `bytes_left` bytes of messages. Returns whether the peer has left some for the next
-/// exchange.
+/// Receives up to `bytes_left` bytes of messages, from `step` on. Returns whether the peer has left some for the
+/// next exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    mut step: Step,
     mut bytes_left: usize,
     envelopes: &mut Vec<Vec<u8>>,
     datings: &mut Vec<u64>,
     lent_keys: &mut LentKeys,
 ) -> io::Result<bool> {
     for _ in 0..MAX_MESSAGES_STEPS {
-        let mut step: Step = read_with_timeout(stream).await?;
         lent_keys.take_from(&mut step);
         let mut ages = &step.ranges[..];
         for envelope in step.split_envelopes(limits::HISTORY_ENTRIES - envelopes.len())? {
@@ -230,6 +247,7 @@ async fn receive(
             ANOTHER_BURST => write(stream, Step::default()).await?,
             handled => return Ok(handled == ANOTHER_EXCHANGE),
         }
+        step = read_with_timeout(stream).await?;
     }
     Err(Violation("it sends too much").into())
 }

@@ -83,7 +83,7 @@ pub(crate) struct Fetched {
     author_rates: AuthorRates,
     /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
-    /// How long the exchange has taken, in milliseconds. For news, only the time since their ages were measured.
+    /// The milliseconds that have at least passed since the neighbour measured those ages.
     exchange_duration: Steady,
     /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
@@ -187,7 +187,7 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Fetched {
-            ended: Ended { peer, room, began, envelopes, window, news, .. },
+            ended: Ended { peer, room, began, envelopes, .. },
             author_rates,
             validated_count,
             datings,
@@ -223,7 +223,6 @@ impl Intake {
         let mut entry = Entry::of(&envelope, id, data);
         let shown_ms = entry.shown_ms();
         entry.said = match reported_dating {
-            Some(dating) if news.is_some() => shared.clocks.date_news(dating, shown_ms, *exchange_duration),
             Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *exchange_duration),
             None => shared.clocks.date_by_time(shown_ms),
         };
@@ -232,7 +231,7 @@ impl Intake {
         let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
         // A message below the floor belongs to a part of the history of which this node no longer knows what
         // has arrived. It may have been delivered before, so it counts only as a retained value.
-        if is_retained_only || shared.log.is_below_floor(room, &entry) {
+        if is_retained_only || shared.log.is_below_floor(room, &entry, &shared.clocks) {
             return Ok(!is_ignored && shared.log.append_retained(room, batch, entry, &shared.clocks, cx));
         }
         if is_ignored {
@@ -241,7 +240,7 @@ impl Intake {
         }
         shared.log.push_goodbyes(room, &batch, &endings, &shared.clocks);
         let was_live = self.has_seen(&batch.author, batch.time);
-        let source = Fetch::new(&batch, peer, window, *exchange_duration, was_live, shared);
+        let source = Fetch::new(&batch, peer, was_live);
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
 }

@@ -125,8 +125,9 @@ impl Recovery {
 
 /// Narrows `wants` to the news, and to the message before each stretch at which a reader may wait.
 pub(super) fn narrow_to_news(wants: &mut Vec<Want>, news: News, order: &Order, now: Steady) {
-    // Once for the way of the wants, and once so that the first message is still dated before the news.
-    let since = news.since - 2 * news.answer_time(now);
+    // The wants may travel for as long as the exchange has taken. That time counts twice, so that the first
+    // message is still dated before the news.
+    let since = news.since - 2 * (now - news.asked_at);
     for want in wants.iter_mut() {
         want.since = since;
     }

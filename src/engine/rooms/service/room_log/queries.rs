@@ -11,7 +11,7 @@ use crate::{
             HistoryExtent, Keep, MessageId, Room, Timestamp,
             batch::{Batch, Origin},
             cursor::author_of,
-            dating::{Steady, millis},
+            dating::{Steady, age, millis},
             large::PayloadId,
         },
     },
@@ -170,7 +170,7 @@ impl RoomLog {
     /// Neighbours send such messages if they compare by time, or have not counted the time for which they
     /// were off. A message without a number may have arrived before if a full disk has dropped such messages
     /// of its author up to its time.
-    pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
+    pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
         // The run is 0 if the message has no number.
@@ -179,7 +179,7 @@ impl RoomLog {
                 .store()
                 .and_then(|store| store.archive.extent(room))
                 .is_some_and(|extent| extent.covers(entry)),
-            _ => Some(entry.said.at) < floor,
+            _ => Some(clocks.probable_time(entry.said, entry.shown_ms())) < floor,
         };
         // A retained value (`subject` is not 0) is not reported, since it is still accepted if it is the
         // latest of its subject.
@@ -204,10 +204,9 @@ impl RoomLog {
         };
         let claimed_age = Duration::from_millis(author_now.ms().saturating_sub(batch.time.ms()));
         let age_by_author = if claimed_age < HISTORY_YOUNG { claimed_age } else { Duration::ZERO };
-        let travel_ms = 0;
-        let dating = clocks.date_by_age(batch.written, batch.time.shown_ms(batch.lead), travel_ms);
+        let at = clocks.probable_time(batch.written, batch.time.shown_ms(batch.lead));
         let age_of_retained = clocks.age_of_retained(batch, batch.author == self.local);
-        dating.age(clocks.steady()).max(age_by_author).max(age_of_retained)
+        Duration::from_millis(age(at, clocks.steady())).max(age_by_author).max(age_of_retained)
     }
 
     /// Loads the run of a batch from the disk, if the ledger in memory may have dropped that run.
