@@ -3,6 +3,7 @@
 //! the past.
 
 mod clocks;
+mod settings;
 
 use std::time::Duration;
 

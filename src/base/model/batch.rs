@@ -68,12 +68,15 @@ pub(crate) struct Standing {
     pub(crate) winner_offset: Option<u64>,
     /// The author and the place of the winner, if this message has lost. Otherwise the run is 0.
     pub(crate) winner: (Author, SequenceNumber),
+    /// Whether the winner, which may be this message, was fetched ahead of the past. The readers of retained
+    /// messages then have it already.
+    pub(crate) is_winner_early: bool,
 }
 
 impl Default for Standing {
     /// A message that is not retained is never superseded.
     fn default() -> Self {
-        Standing { rank: u64::MAX, winner_offset: None, winner: Default::default() }
+        Standing { rank: u64::MAX, winner_offset: None, winner: Default::default(), is_winner_early: false }
     }
 }
 

@@ -106,9 +106,8 @@ impl Delivery<'_> {
         let batch = self.batch();
         // A batch is earlier if it comes from a history, and was written before this node joined, or long
         // ago.
-        if queue.is_broker() && batch.is_earlier() && queue.room.as_ref() == Some(self.room) {
-            queue.has_new_earlier_message = true;
-            queue.wake();
+        if batch.is_earlier() {
+            queue.on_earlier_message(self.room);
         }
         if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *self.room) {
             if !(is_ending && feed.is_follower()) {
@@ -224,7 +223,8 @@ impl Feed {
         let was_appended_as_new = info.offset.is_some_and(|(_, origin)| origin != Origin::Earlier);
         // After the first pass, the walk adds only the messages that were not appended to the log as new.
         let belongs_to_walk = is_first_pass || !was_appended_as_new;
-        if !comes_from_log && !batch.is_outdated(0) && belongs_to_walk {
+        let is_due = batch.standing.is_winner_early || (!comes_from_log && belongs_to_walk);
+        if is_due && !batch.is_outdated(0) {
             let event = event_of(message, Origin::Earlier);
             if self.filter().is_none_or(|filter| filter.accepts(&event)) {
                 queue.push_at(Arc::new(event), None);
@@ -847,7 +847,8 @@ impl Feed {
             let (author, winner) = delivery.batch().standing.winner;
             self.next_number_in_begun(author, winner.run) > Some(winner.number)
         };
-        self.wants_retained() && (delivery.is_outdated() || has_winner())
+        self.wants_retained()
+            && (delivery.is_outdated() || has_winner() || delivery.batch().standing.is_winner_early)
     }
 
     /// Whether the reader has already read messages of a later run of the same author.

@@ -37,12 +37,13 @@ pub(crate) mod service;
 pub(crate) mod sieve;
 pub(super) mod sweep;
 pub(crate) mod sync;
+pub(crate) mod value_schedule;
 pub(crate) mod version;
 pub(crate) mod window;
 
 pub use self::pass::Pass;
 pub(crate) use self::{
-    entry::{Class, Entry, Key},
+    entry::{Class, Early, Entry, Key},
     log::History,
     service::Exchanges,
 };

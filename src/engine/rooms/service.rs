@@ -242,6 +242,10 @@ impl Rooms {
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
                 self.shared.hurry_commit_if_needed(&room);
             }
+            LogEvent::EarlyValue { room, batch } => {
+                self.references.note_large(&room, &batch, &self.shared);
+                readers::on_early_value(&room, &self.shared);
+            }
             LogEvent::Replaced { room, batch, entry, is_latest } => {
                 self.references.note_replaced(&room, &entry);
                 if is_latest && let Some(data) = &entry.data {
@@ -350,10 +354,11 @@ impl Rooms {
         for keys in ended.lent_keys.iter() {
             self.shared.membership.privacy_mut().private_rooms.borrow_keys(&ended.room, keys);
         }
-        if ended.sweep.is_some() && ended.by_numbers.is_none() {
+        let has_compared_by_time = ended.by_numbers.is_none() && !ended.is_for_values;
+        if has_compared_by_time && ended.sweep.is_some() {
             recovery::reach_back_for(&ended.room, &ended.window, &mut self.shared);
         }
-        if ended.by_numbers.is_none() && !ended.envelopes.is_empty() {
+        if has_compared_by_time && !ended.envelopes.is_empty() {
             readers::on_messages_without_ages(&ended.room, &self.shared);
         }
         let fetched = Fetched::new(ended, &self.shared);
@@ -372,6 +377,13 @@ impl Rooms {
         }
         if let Some(news) = fetched.ended.news {
             return self.recovery.on_news(news, fetched, &mut self.shared);
+        }
+        if fetched.ended.is_for_values {
+            return self.shared.exchanges.values.on_answer(
+                &fetched.ended,
+                fetched.has_news,
+                self.shared.clocks.now(),
+            );
         }
         self.recovery.on_validated(fetched, &mut self.shared);
         self.sending.apply_receipt(&fetched.ended, &self.shared);
@@ -417,6 +429,9 @@ impl Rooms {
         let slept = Duration::from_millis(self.shared.clocks.steady().abs_diff(steady_before));
         self.shared.membership.event_bus().each_reader(&mut |_, queue| queue.on_wake(slept));
         self.shared.compare_all();
+        for room in self.shared.membership.room_names().to_vec() {
+            self.shared.doubt_values(&room);
+        }
         self.shared.membership.privacy_mut().private_rooms.on_wake(now);
     }
 
@@ -526,6 +541,9 @@ impl Rooms {
                 break;
             }
             self.route(cx);
+        }
+        for room in self.shared.membership.room_names().to_vec() {
+            self.recovery.poll_values(&room, &mut self.shared, cx);
         }
         self.recovery.begin_exchanges(&mut self.shared, cx);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Feed;
 use crate::{
     base::model::{
-        Timestamp,
+        Room, Timestamp,
         batch::{Batch, Origin},
         cursor::{Author, Position, author_of},
     },
@@ -20,7 +20,40 @@ use crate::{
     },
 };
 
+impl Queue {
+    /// Makes a reader of a room's retained messages look for new ones that the log lacks. `end` is the log's length.
+    pub(crate) fn on_early_value(&mut self, feeds: &mut [Feed], room: &Room, end: u64) {
+        self.on_earlier_message(room);
+        if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *room && feed.wants_retained())
+            && let Some(follower) = &mut feed.follower
+        {
+            follower.needs_retained_pass = true;
+            feed.fall_behind(end);
+        }
+    }
+
+    /// Makes the MQTT server of a room read the retained messages again.
+    pub(super) fn on_earlier_message(&mut self, room: &Room) {
+        if self.is_broker() && self.room.as_ref() == Some(room) {
+            self.has_new_earlier_message = true;
+            self.wake();
+        }
+    }
+}
+
 impl Feed {
+    /// Begins the follower's first pass through the retained messages anew, unless it has got any. Returns whether
+    /// it does. `serial` is the history's next unused serial.
+    pub(crate) fn restart_first_pass(&mut self, serial: u32) -> bool {
+        let walk = self.follower.as_mut().and_then(|follower| follower.walk.as_mut());
+        let Some(walk) = walk.filter(|walk| walk.from.is_none() && walk.bookmark == Some(Default::default()))
+        else {
+            return false;
+        };
+        walk.until = serial;
+        true
+    }
+
     /// Returns the held messages that the follower may get.
     pub(crate) fn readable<'a>(&self, held: &HeldMessages<'a>) -> Readable<'a> {
         let Some(start_point) = self.start_point() else { return Readable::default() };
@@ -83,6 +116,7 @@ impl Feed {
         if is_overtaken
             && batch.origin == Origin::Recovered
             && batch.is_current_value()
+            && !batch.standing.is_winner_early
             && let Some(message) = &batch.message
         {
             let event = event_of(message, Origin::Earlier);

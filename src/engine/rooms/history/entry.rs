@@ -74,6 +74,19 @@ pub(crate) struct Entry {
     pub(crate) serial: u32,
     /// For a retained value: the `serial` of the first value of its subject.
     pub(crate) first_serial: u32,
+    /// Set for a retained value that was fetched ahead of its message. The disk does not store this.
+    pub(crate) early: Option<Early>,
+}
+
+/// The state of a retained value that was fetched ahead of the past.
+///
+/// An early value is not in the log, and the ledger does not have its number. So its message is still fetched, and
+/// reaches the readers of the log in its order. The readers of retained values get only the early value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Early {
+    /// Sweeps treat the value as missing.
+    AwaitsMessage,
+    HasMessage,
 }
 
 /// The fields that identify and classify a message, from which an [`Entry`] is made.
@@ -132,6 +145,7 @@ impl Entry {
             serial: 0,
             borrowed_offsets: 0,
             first_serial: 0,
+            early: None,
         }
     }
 

@@ -75,6 +75,8 @@ pub(crate) struct Ended {
     pub(crate) lent_keys: LentKeys,
     /// Set if this node has asked only for recent messages, outside of any sweep.
     pub(crate) news: Option<News>,
+    /// Whether this node has asked only for retained values, outside of any sweep.
+    pub(crate) is_for_values: bool,
 }
 
 /// The encoded keys that the peer has sent for its envelopes: once for the comparison by numbers, and once for
@@ -113,6 +115,7 @@ impl Ended {
             compared_since: None,
             lent_keys: LentKeys::default(),
             news: None,
+            is_for_values: false,
         }
     }
 

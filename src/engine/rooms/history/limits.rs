@@ -104,6 +104,13 @@ pub(crate) const HISTORY_HALVINGS: u8 = 5;
 
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
 
+/// After an exchange that took less than this, a halved window is doubled again.
+pub(crate) const QUICK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
+
+/// The pause before a neighbour that had nothing new is asked for more, so that no neighbour can keep this
+/// node busy.
+pub(crate) const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
+
 /// How long a node that has nothing of a room yet fetches from one neighbour only. Others would send it the
 /// same messages.
 pub(crate) const HISTORY_FIRST: Duration = Duration::from_secs(10);

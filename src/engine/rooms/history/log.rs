@@ -26,8 +26,8 @@ use libp2p::PeerId;
 pub(crate) use self::capacity::{DroppedValues, NewValue, Storage};
 pub(crate) use self::comparing::Remembered;
 use self::shares::Measure;
-use super::limits;
 pub(crate) use super::{Class, Entry};
+use super::{Early, limits};
 use crate::{
     base::{
         accounts::Account,
@@ -271,6 +271,12 @@ impl History {
     /// Whether a message is stored, in the room's log or as a retained value.
     pub(crate) fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.is_message(room, time, id) || self.is_retained_value(room, time, id)
+    }
+
+    /// Whether a message is the retained value of its subject, and has come only as an early one.
+    pub(crate) fn awaits_message(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+        let value = self.retained.get(room).and_then(|log| log.entries.get(log.find(time, id).ok()?));
+        value.is_some_and(|value| value.early == Some(Early::AwaitsMessage))
     }
 
     /// Whether a message is in the room's log, as opposed to being stored only as a retained value.

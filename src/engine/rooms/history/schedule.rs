@@ -36,16 +36,9 @@ const HISTORY_RETRY: Duration = Duration::from_secs(2);
 /// The number of failures in a row after which a comparison with a neighbour is given up.
 const HISTORY_TRIES: u32 = 12;
 
-/// After an exchange that took less than this, a halved window is doubled again.
-const QUICK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
-
 /// The number of retries whose pause is cut to an eighth if this node holds messages back until the sweep
 /// ends.
 const HISTORY_QUICK_TRIES: u32 = 2;
-
-/// The pause before a neighbour that had nothing new is asked for more, so that no neighbour can keep this
-/// node busy.
-const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Schedule {
@@ -127,6 +120,19 @@ impl Schedule {
     /// Whether an exchange is running or planned in a room.
     pub(crate) fn has_work(&self, room: &Room) -> bool {
         self.is_running(room) || self.planned.iter().any(|((other, _), _)| other == room)
+    }
+
+    /// Whether an exchange with a neighbour is running or planned.
+    pub(crate) fn has_work_with(&self, room: &Room, peer: &PeerId) -> bool {
+        self.running.get(room).is_some_and(|running| running.peer == *peer)
+            || self.planned.contains_key(&(room.clone(), *peer))
+    }
+
+    /// Whether the running exchange is with this neighbour, and is slow or continues a fetch.
+    pub(crate) fn is_long(&self, room: &Room, peer: &PeerId, now: Instant) -> bool {
+        self.running.get(room).is_some_and(|running| {
+            running.peer == *peer && (running.is_fetching || now > running.began + limits::BURST_TIME)
+        })
     }
 
     /// Whether a sweep has just brought new messages, and continues.
@@ -337,7 +343,7 @@ fn plan_next_window(
     if from == Timestamp::END || (is_stuck && !ended.has_more_by_numbers()) {
         return None;
     }
-    let was_quick = now < ended.began + QUICK_EXCHANGE_TIME;
+    let was_quick = now < ended.began + limits::QUICK_EXCHANGE_TIME;
     let next_sweep = Sweep {
         from,
         terms: Some(ended.window.terms),
@@ -350,7 +356,7 @@ fn plan_next_window(
         failures: 0,
         ..sweep
     };
-    let at = if is_stuck { now + FRUITLESS_PAUSE } else { now };
+    let at = if is_stuck { now + limits::FRUITLESS_PAUSE } else { now };
     Some(PlannedExchange { at, sweep: next_sweep })
 }
 

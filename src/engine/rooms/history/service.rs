@@ -26,6 +26,7 @@ use super::{
     schedule::Schedule,
     sweep::Sweep,
     sync::Hello,
+    value_schedule::ValueSchedule,
     window::Window,
 };
 use crate::{
@@ -42,6 +43,7 @@ const HISTORY_SLOT: Duration = Duration::from_secs(5);
 pub(crate) struct Exchanges {
     protocol: Protocol<ExchangeResult>,
     pub(crate) schedule: Schedule,
+    pub(crate) values: ValueSchedule,
     /// Whether this node's history is enabled.
     is_history_enabled: bool,
     rates: SyncRates,
@@ -61,7 +63,13 @@ impl Exchanges {
     pub(crate) fn new(streams: &Streams, is_history_enabled: bool) -> Self {
         let protocol =
             Protocol::new(streams, HISTORY_PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
-        Exchanges { protocol, schedule: Schedule::default(), is_history_enabled, rates: SyncRates::default() }
+        Exchanges {
+            protocol,
+            schedule: Schedule::default(),
+            values: ValueSchedule::default(),
+            is_history_enabled,
+            rates: SyncRates::default(),
+        }
     }
 
     /// Waits for the next event. Pass it to [`Self::handle`].
@@ -102,6 +110,7 @@ impl Exchanges {
     /// Cancels the exchanges that this node has planned or begun in a room that it has left.
     pub(crate) fn on_left(&mut self, room: &Room) {
         self.schedule.on_left(room);
+        self.values.forget(room);
     }
 
     /// Records the window that a peer was served, for the rate limits.
@@ -135,10 +144,38 @@ impl Exchanges {
     /// Begins an exchange for the news that `link` names. It runs beside the exchanges of the schedule.
     pub(crate) fn request_news(&mut self, room: Room, peer: PeerId, offer: Offer, link: Link, now: Instant) {
         let sweep = Sweep { only_fetches: true, ..Sweep::ALL };
-        let mut ended = Ended { news: link.news, ..Ended::new(peer, room, Some(sweep), now) };
-        let stream = self.protocol.open(peer);
+        self.run_beside(Ended { news: link.news, ..Ended::new(peer, room, Some(sweep), now) }, offer, link);
+    }
+
+    /// Begins an exchange for a window of retained values. It runs beside the exchanges of the schedule.
+    pub(crate) fn request_values(
+        &mut self,
+        room: Room,
+        peer: PeerId,
+        offer: Offer,
+        link: Link,
+        now: Instant,
+    ) {
+        let sweep = Sweep { only_fetches: true, terms: Some(offer.own.window.terms), ..Sweep::ALL };
+        self.values.begin(room.clone(), peer);
+        self.run_beside(
+            Ended { is_for_values: true, ..Ended::new(peer, room, Some(sweep), now) },
+            offer,
+            link,
+        );
+    }
+
+    fn run_beside(&mut self, mut ended: Ended, offer: Offer, link: Link) {
+        let stream = self.protocol.open(ended.peer);
         self.protocol.spawn(async move {
-            let exchange = async { ask_for_news(stream.await?, offer, link, &mut ended).await };
+            let exchange = async {
+                let stream = io_timeout(limits::HISTORY_PATIENCE, stream).await?;
+                if ended.is_for_values {
+                    ask(stream, offer, link, &mut ended).await
+                } else {
+                    ask_for_news(stream, offer, link, &mut ended).await
+                }
+            };
             ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;
             ExchangeResult::Ended(ended)
         });

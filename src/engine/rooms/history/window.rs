@@ -10,7 +10,7 @@
 //!                 and optionally waiting_from        8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, 32 messages are paced,
-//!                 halvings << 8
+//!                 64 it is unsure of its retained values, halvings << 8
 //! ```
 
 use super::limits;
@@ -28,6 +28,7 @@ enum Flag {
     AwaitsNeighbour = 8,
     HasDiskFailed = 16,
     IsPaced = 32,
+    IsUnsure = 64,
 }
 
 /// A span of timestamps, and the state of the side that sends it.
@@ -57,6 +58,8 @@ pub(crate) struct Window {
     /// Whether the messages of a comparison by numbers are sent in bursts, each of which is acknowledged. The
     /// initiator asks for that, and the responder repeats it to agree.
     pub(crate) is_paced: bool,
+    /// Whether the side is [unsure](super::value_schedule) of its retained values.
+    pub(crate) is_unsure: bool,
     /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
     /// The timestamp from which on the side has messages that wait for a receiver. The other side compares and
@@ -96,6 +99,11 @@ impl Window {
         (HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
     }
 
+    /// Whether the side keeps no messages of any time, and so compares only retained values.
+    pub(crate) fn has_only_values(&self) -> bool {
+        self.terms.is_some_and(|terms| terms.since.ms() == Timestamp::END.ms())
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let Some(Terms { budget, is_keeper, .. }) = self.terms else { return Vec::new() };
         let Progress { next, gap_end } = self.progress;
@@ -106,6 +114,7 @@ impl Window {
             | bit(Flag::AwaitsNeighbour, self.awaits_neighbour)
             | bit(Flag::HasDiskFailed, self.has_disk_failed)
             | bit(Flag::IsPaced, self.is_paced)
+            | bit(Flag::IsUnsure, self.is_unsure)
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
@@ -137,6 +146,7 @@ impl Window {
             awaits_neighbour: has(Flag::AwaitsNeighbour),
             has_disk_failed: has(Flag::HasDiskFailed),
             is_paced: has(Flag::IsPaced),
+            is_unsure: has(Flag::IsUnsure),
             progress: Progress {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

@@ -24,7 +24,19 @@ impl Shared {
 
     /// Whether this node may have dropped a retained value, for any reason.
     pub(super) fn lacks_values(&self, room: &Room) -> bool {
-        self.has_unreadable_values(room) || self.log.history().dropped_values(room).has_any
+        self.has_unreadable_values(room)
+            || self.log.history().dropped_values(room).has_any
+            || self.are_values_overdue(room)
+    }
+
+    /// Whether answers about retained values wait, because this node is about to compare those with a neighbour's.
+    pub(super) fn awaits_values(&self, room: &Room) -> bool {
+        self.exchanges.values.awaited_until(room).is_some_and(|until| self.clocks.now() < until)
+    }
+
+    /// Whether that comparison takes so long that answers no longer wait for it.
+    pub(super) fn are_values_overdue(&self, room: &Room) -> bool {
+        self.exchanges.values.is_unsure(room) && !self.awaits_values(room)
     }
 
     /// Whether an entry of the history has a message whose key this node no longer has.

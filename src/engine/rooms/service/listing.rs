@@ -70,6 +70,15 @@ impl Rooms {
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
         shared.want_history(&room);
+        if matches!(wanted.0, Earlier::Retained(_)) && shared.awaits_values(&room) {
+            let (earlier, paging) = wanted;
+            let earlier = earlier.clone();
+            let key = room.clone();
+            let list = move |rooms: &mut Rooms| {
+                rooms.list_history(Some(room), before, limit, (&earlier, paging), answer)
+            };
+            return self.readers.await_values(key, Box::new(list));
+        }
         if !shared.log.has_disk() {
             let listing = latest_in_memory(&room, before, limit, wanted, shared);
             return reply(&answer, Ok(listing.into_answer(&room, shared)));

@@ -21,6 +21,7 @@ pub(super) use self::{
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
+    room_log::Step,
     shared::Shared,
 };
 use crate::{
@@ -63,6 +64,8 @@ pub(super) struct Readers {
     backlogs: FlatMap<Room, Backlog>,
     /// Until when some followers of a room wait for the first comparison of histories with a neighbour.
     paused_until: FlatMap<Room, Instant>,
+    /// The listings of retained values that wait for the comparison of a room's values.
+    listings: Vec<(Room, Step)>,
 }
 
 impl Rooms {
@@ -194,6 +197,11 @@ impl Readers {
         }
     }
 
+    /// Runs `listing` once answers about a room's retained values no longer wait.
+    pub(super) fn await_values(&mut self, room: Room, listing: Step) {
+        self.listings.push((room, listing));
+    }
+
     pub(super) fn on_left(&mut self, room: &Room) {
         self.backlogs.remove(room);
         self.paused_until.remove(room);
@@ -217,6 +225,10 @@ impl Readers {
             let is_settled = shared.log.logged(room).is_some_and(|state| state.order.is_settled());
             now < *until && (!is_settled || schedule.has_work(room))
         });
+        while let Some(index) = self.listings.iter().position(|(room, _)| !shared.awaits_values(room)) {
+            let (_, listing) = self.listings.remove(index);
+            shared.log.push_step(listing);
+        }
         self.feed_readers(shared);
     }
 
@@ -309,6 +321,13 @@ pub(super) fn load_backlog(room: &Room, end: u64, shared: &mut Shared) {
             }
         });
     }
+}
+
+/// Notifies the readers of retained values that an [early](crate::engine::rooms::history::Early) one has arrived.
+pub(super) fn on_early_value(room: &Room, shared: &Shared) {
+    let Some(state) = shared.log.logged(room) else { return };
+    let end = state.order.ledger.counts.length;
+    shared.membership.event_bus().each_reader(&mut |feeds, queue| queue.on_early_value(feeds, room, end));
 }
 
 /// Handles a neighbour that has sent messages without their ages, as keepers and member pages do. Nothing then

@@ -6,9 +6,11 @@
 mod news;
 mod overdue;
 mod supply;
+mod values;
 
 use std::{
     collections::VecDeque,
+    io,
     time::{Duration, Instant},
 };
 
@@ -157,6 +159,9 @@ impl Recovery {
             sweep.requested_at = is_spare.then_some(now);
             // `delay` is a random jitter.
             shared.exchanges.sweep(room, peer, now + wait + delay(), sweep);
+            if !is_spare {
+                shared.expect_values(room, peer);
+            }
         }
     }
 
@@ -204,7 +209,8 @@ impl Recovery {
             if self.unvalidated.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
         let release =
             self.withheld.iter().any(|exchange| !is_withheld(&exchange.room, shared)).then_some(now);
-        validation.into_iter().chain(exchange).chain(release).chain([self.next_comparison_at]).min()
+        let values = shared.exchanges.values.next_timeout(now);
+        [validation, exchange, release, values, Some(self.next_comparison_at)].into_iter().flatten().min()
     }
 
     /// Expires messages and compares each room with some neighbour, if that is due.
@@ -261,7 +267,8 @@ impl Recovery {
                 let mut subscribers = state.topic().into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
-            if is_peer_in_room && is_withheld(&room, shared) {
+            let awaits_values = shared.exchanges.values.running() == Some(&(room.clone(), peer));
+            if is_peer_in_room && (awaits_values || is_withheld(&room, shared)) {
                 shared.exchanges.schedule.postpone(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
                 continue;
             }
@@ -394,6 +401,7 @@ impl Recovery {
             && self.compares_retained(room, &window, shared.clocks.now(), shared);
         let members = shared.membership.members(room)?;
         window.is_fetching = shared.exchanges.schedule.is_fetching(room);
+        window.is_unsure = shared.exchanges.values.is_unsure(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
         window.has_disk_failed = shared.log.is_disk_away() || shared.log.has_failed();
         window.progress = state.order.progress(peer);
@@ -465,6 +473,10 @@ impl Recovery {
         }
         self.overdue.on_exchanged(room, &ended.peer, shared);
         let is_sweep_finished = shared.exchanges.schedule.on_ended(ended, latest_old, now);
+        let has_failed = ended.result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::Unsupported);
+        if is_sweep_finished && !has_failed {
+            shared.exchanges.values.on_compared(ended);
+        }
         shared.log.with_ordering_stage(
             room,
             |order| update_order(order, fetched, is_sweep_finished, now),

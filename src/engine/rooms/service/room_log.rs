@@ -102,6 +102,8 @@ type OnFound = Box<dyn FnOnce(&Room, Found, &mut Rooms) + Send>;
 pub(super) enum LogEvent {
     /// A batch has left the ordering stage. `end` is the offset just after the batch.
     Appended { room: Room, appended: Appended, end: u64 },
+    /// A retained value has arrived ahead of its message.
+    EarlyValue { room: Room, batch: Batch },
     /// A message has a later version. `is_latest` is set if the node knows no version that is later still.
     Replaced { room: Room, batch: Batch, entry: Box<Entry>, is_latest: bool },
     /// This node's message that is dated `time_ms` may have edits that its deletion has missed.

@@ -127,6 +127,7 @@ impl Shared {
         let is_new = self.log.begin_wanting_history(room);
         if is_new {
             self.compare_from_start(room);
+            self.doubt_values(room);
         }
         is_new
     }

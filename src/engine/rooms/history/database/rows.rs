@@ -318,5 +318,6 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         borrowed_offsets,
         serial: 0,
         first_serial: 0,
+        early: None,
     })
 }

@@ -11,7 +11,7 @@ use crate::{
     base::model::{MessageId, Room, Timestamp, dating::Steady},
     engine::rooms::{
         history::{
-            limits,
+            Early, limits,
             query::{Found, Query},
             window::Window,
         },
@@ -166,6 +166,9 @@ impl History {
             };
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
+            if entry.early == Some(Early::AwaitsMessage) && !window.has_only_values() {
+                continue;
+            }
             let cutoff = if is_retained {
                 rules.retained_cutoffs.of(entry.author)
             } else {

@@ -13,7 +13,7 @@ use crate::{
     engine::{
         api::walk::Bookmark,
         rooms::{
-            history::{rivals, version::Version},
+            history::{Early, rivals, version::Version},
             limits::CLOCK_FOLLOWED,
         },
     },
@@ -63,7 +63,12 @@ impl History {
         let has_lost = current.id != *id && (current.data.is_some() || current.is_shed());
         let winner_offset = if has_lost { current.offset.map(|(offset, _)| offset) } else { None };
         let winner = if has_lost { (current.author(), current.place) } else { Default::default() };
-        Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset, winner }
+        Standing {
+            rank: 2 * serial + u64::from(!has_lost),
+            winner_offset,
+            winner,
+            is_winner_early: current.early.is_some(),
+        }
     }
 
     /// Stores the entry as the retained value of its subject if it [wins](rivals) against the current one.
@@ -76,10 +81,19 @@ impl History {
         entry.first_serial = self.serial;
         let current_index = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
         if let Some(at) = current_index {
-            if !rivals::replaces(&entry, &log.entries[at], self.now) {
+            let current = &mut log.entries[at];
+            if current.id == entry.id && current.early == Some(Early::AwaitsMessage) && entry.early.is_none()
+            {
+                // The serial stays, since walks have passed the value already.
+                current.early = Some(Early::HasMessage);
+                current.said = entry.said;
+                current.offset = entry.offset;
+                return true;
+            }
+            if !rivals::replaces(&entry, current, self.now) {
                 return false;
             }
-            entry.first_serial = log.entries[at].first_serial;
+            entry.first_serial = current.first_serial;
             // The old value is removed even if the new one is refused below.
             log.remove(at);
         }

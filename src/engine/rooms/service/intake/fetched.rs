@@ -160,7 +160,10 @@ impl Intake {
         match self.accept_fetched(fetched, shared, cx) {
             Ok(is_new) => {
                 fetched.has_news |= is_new;
-                if is_new && fetched.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
+                if is_new
+                    && !fetched.ended.is_for_values
+                    && fetched.latest >= shared.clocks.time().back(HISTORY_YOUNG)
+                {
                     notify_gossip(fetched, shared, cx);
                 }
                 fetched.validated_count += 1;
@@ -187,7 +190,7 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Fetched {
-            ended: Ended { peer, room, began, envelopes, .. },
+            ended: Ended { peer, room, began, envelopes, is_for_values, .. },
             author_rates,
             validated_count,
             datings,
@@ -204,7 +207,8 @@ impl Intake {
             return Ok(validate_as_keeper(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let has_age = reported_dating.is_some();
+        // An early value comes again as a message, so its time decides nothing yet.
+        let has_age = reported_dating.is_some() || *is_for_values;
         let opened = open_or_note(room, (id, data), peer, has_age, has_gap, shared, cx)?;
         let Some(Verified { envelope, is_retained_only }) = opened else { return Ok(false) };
         if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
@@ -229,6 +233,9 @@ impl Intake {
         entry.arrived = shared.clocks.steady();
         let endings = envelope.header.endings.clone();
         let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
+        if *is_for_values && !is_retained_only {
+            return Ok(!is_ignored && shared.log.retain_early(room, batch, entry, shared.clocks.now()));
+        }
         // A message below the floor belongs to a part of the history of which this node no longer knows what
         // has arrived. It may have been delivered before, so it counts only as a retained value.
         if is_retained_only || shared.log.is_below_floor(room, &entry, &shared.clocks) {
@@ -342,7 +349,8 @@ fn open_fetched(
     let was_known = shared.log.has_received_before(room, &message, &id);
     if was_known {
         // A retained value that the history has dropped may come back.
-        let is_dropped_value = message.is_retained() && !history.is_retained_value(room, time, &id);
+        let is_dropped_value = message.is_retained()
+            && (!history.is_retained_value(room, time, &id) || history.awaits_message(room, time, &id));
         if !is_dropped_value {
             if message.may_have_versions() && (!has_age || header.revision() > 0) {
                 accept_version(room, data, Some(peer), shared, cx);

@@ -195,6 +195,14 @@ impl Readers {
         let is_still_paused = was_paused && self.paused_until.contains_key(&feed.room);
         feed.is_paused = is_still_paused || is_leaving;
 
+        let awaits_values = shared.awaits_values(&feed.room);
+        if (awaits_values || was_paused)
+            && feed.restart_first_pass(shared.log.history().serial)
+            && awaits_values
+        {
+            feed.is_paused = true;
+            return Next::Later;
+        }
         let mut values =
             self.pages.extract_if(.., |page| page.is_for(feed) && page.kind == Kind::Values).next();
         let loaded = values.as_mut().map(|page| &*page.entries.make_contiguous()).unwrap_or_default();

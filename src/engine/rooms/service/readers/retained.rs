@@ -92,7 +92,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, loaded: &[Entry]
     }
     // After its first pass, the reader gets new values as they arrive, whether or not the node keeps them.
     let dropped = history.dropped_values(room);
-    let lacks_values = dropped.has_any || shared.log.has_lost_values(room);
+    let lacks_values = dropped.has_any || shared.log.has_lost_values(room) || shared.are_values_overdue(room);
     let has_missed_values = if previous_walk.from.is_none() { lacks_values } else { dropped.has_fetched };
     if has_missed_values && walk.bookmark.is_none() && !walk.has_got_gap {
         walk.has_got_gap = true;

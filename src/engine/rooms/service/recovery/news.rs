@@ -55,9 +55,8 @@ impl Recovery {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let now = shared.clocks.now();
-        let is_running = |requests: &NewsRequests| requests.due_at.is_none();
         // All rooms together have one request at a time.
-        if self.news.values().any(is_running) {
+        if self.is_requesting_news() {
             return None;
         }
         if awaited.is_none() || !shared.exchanges.schedule.has_work(room) {
@@ -66,6 +65,10 @@ impl Recovery {
         }
         let first = NewsRequests { due_at: Some(now + SWEEP_PATIENCE), pause: limits::HISTORY_PACE };
         let is_due = self.news.get_or_insert(room.clone(), first).due_at <= Some(now);
+        // A neighbour serves only two streams of this node.
+        if shared.exchanges.schedule.is_running(room) && shared.exchanges.values.running().is_some() {
+            return None;
+        }
         // The news are held, and must not crowd out the wait of the readers that want the past.
         if !is_due || is_withheld(room, shared) || shared.log.is_half_full_of_held() {
             return None;
@@ -92,6 +95,10 @@ impl Recovery {
         shared.exchanges.request_news(room.clone(), peer, offer, link, now);
         self.news.get_mut(room)?.due_at = None;
         Some(())
+    }
+
+    pub(super) fn is_requesting_news(&self) -> bool {
+        self.news.values().any(|requests| requests.due_at.is_none())
     }
 
     /// Completes a request for news whose messages have been validated.

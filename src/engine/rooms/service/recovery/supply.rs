@@ -94,6 +94,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
         Need::Messages(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
+        Need::Window { window, .. } if window.has_only_values() => None,
         // A comparison by numbers leaves out the messages without a number.
         Need::Window { mut window, max_window_bytes, only_unnumbered, .. } if has_disk || only_unnumbered => {
             let since = shared.log.compared_since(room, &shared.clocks);
@@ -186,7 +187,7 @@ fn supply(
                 None => history.window(&room, window, max_window_bytes, has_retained),
             };
             response.selection.cost = shared.log.extent(&room).bytes;
-            if !only_unnumbered {
+            if !only_unnumbered && !window.has_only_values() {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
                 response.selection.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));

@@ -124,6 +124,10 @@ impl RoomLog {
         history.standing(room, subject, &id)
     }
 
+    pub(super) fn has_lone_value(&self, room: &Room, subject: u64) -> bool {
+        self.logged(room).is_some_and(|state| state.lone_values.iter().any(|own| own.subject == subject))
+    }
+
     pub(crate) fn lone_value_count(&self, room: &Room) -> usize {
         self.logged(room).map_or(0, |state| state.lone_values.len())
     }

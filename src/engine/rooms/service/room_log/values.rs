@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::RoomLog;
+use super::{LogEvent, RoomLog};
 use crate::{
     base::model::{
         Room,
+        batch::Batch,
         space::{BrokerStorage, Space},
     },
-    engine::rooms::history::{log::Storage, record::Write},
+    engine::rooms::history::{Early, Entry, log::Storage, record::Write},
 };
 
 /// While the memory of the process is full, retained values that the disk has get a quarter of their usual
@@ -20,6 +21,21 @@ const LOW_MEMORY_DIVISOR: usize = 4;
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl RoomLog {
+    /// Retains a value that was fetched ahead of the past. Returns whether it becomes its subject's current one.
+    ///
+    /// Two kinds are left to the sweep. An unnumbered value would count as arrived, and the rival of a
+    /// [lone](super::lone) value needs the age that only its message has.
+    pub(crate) fn retain_early(&mut self, room: &Room, batch: Batch, mut entry: Entry, now: Instant) -> bool {
+        entry.early = Some(Early::AwaitsMessage);
+        let is_retained = entry.place.run != 0
+            && !self.has_lone_value(room, entry.subject)
+            && self.retain(room, &entry, now);
+        if is_retained {
+            self.events.push_back(LogEvent::EarlyValue { room: room.clone(), batch });
+        }
+        is_retained
+    }
+
     /// Returns the space that a room has for retained values.
     pub(crate) fn retained_space(&self, room: &Room) -> Space {
         let is_public = |room: &Room| self.logged(room).is_some_and(|state| state.order.ledger.is_public);
