@@ -498,6 +498,9 @@ impl Connections {
             is_alive: true,
             is_closing: false,
         };
+        if !connection.is_direct_quic() {
+            self.arrivals.on_established(&peer, id);
+        }
         // This cannot fail: the swarm refuses connections beyond the capacity of the table.
         let _ = entry.connections.insert(id, connection);
         entry.last_established_at = now;

@@ -211,7 +211,7 @@ impl Connections {
         let connection = self.table.peers.get(peer).and_then(|entry| entry.connections.get(&id));
         let is_heard = connection.is_some_and(|connection| match &self.carriers {
             Some(carriers) if connection.is_direct_quic() => carriers.hears(peer, CHECK_TIMEOUT, now),
-            _ => self.arrivals.hears(peer, &connection.addr, CHECK_TIMEOUT, now),
+            _ => self.arrivals.hears(id, CHECK_TIMEOUT, now),
         });
         is_heard || self.is_strained || network.is_taking(peer, id)
     }

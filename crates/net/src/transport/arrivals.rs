@@ -9,10 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libp2p::{Multiaddr, PeerId};
+use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::mutex::Mutex;
-
-use crate::scope;
 
 /// The time between two receipts. It is half the time for which a check of a connection waits.
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,9 +18,9 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(1);
 /// The lowest rate that gets receipts: 24 kbit/s. Less fills no link, and the receipts would cost too much.
 const RECEIPT_BYTES_PER_MS: usize = 3;
 
-/// A shared list of a node's connections, each with its peer and its remote address.
+/// A shared list of a node's connections, each with its peer, and its ID once the swarm has given it one.
 #[derive(Clone, Default)]
-pub struct Arrivals(Arc<Mutex<Vec<(PeerId, Multiaddr, Inflow)>>>);
+pub struct Arrivals(Arc<Mutex<Vec<(PeerId, Option<ConnectionId>, Inflow)>>>);
 
 /// A shared record of what one connection has received. The bytes are counted before Noise decrypts them, since
 /// one of its messages can take seconds.
@@ -39,25 +37,31 @@ struct InflowState {
 
 impl Arrivals {
     /// Adds a connection, and forgets those that have been dropped.
-    pub(super) fn add(&self, peer: PeerId, addr: Multiaddr, inflow: Inflow) {
+    pub(super) fn add(&self, peer: PeerId, inflow: Inflow) {
         let mut connections = self.0.lock();
         connections.retain(|(.., inflow)| inflow.is_open());
-        connections.push((peer, addr, inflow));
+        connections.push((peer, None, inflow));
     }
 
-    /// Whether bytes have arrived on the connection to `peer` at `addr` within `time` before `now`. If that may
-    /// mean several connections, it has to hold for each.
-    pub fn hears(&self, peer: &PeerId, addr: &Multiaddr, time: Duration, now: Instant) -> bool {
+    /// Gives a new connection its ID. A transport never learns that, and a peer's connections may have the same
+    /// address. But the swarm reports them in the order in which they were added.
+    pub fn on_established(&self, peer: &PeerId, id: ConnectionId) {
+        let mut connections = self.0.lock();
+        let oldest = connections
+            .iter_mut()
+            .find(|(other, id, inflow)| other == peer && id.is_none() && inflow.is_open());
+        if let Some((_, slot, _)) = oldest {
+            *slot = Some(id);
+        }
+    }
+
+    /// Whether bytes have arrived on a connection within `time` before `now`.
+    pub fn hears(&self, id: ConnectionId, time: Duration, now: Instant) -> bool {
         let connections = self.0.lock();
-        let candidates = connections.iter().filter(|(other, other_addr, inflow)| {
-            other == peer && scope::is_circuit(other_addr) == scope::is_circuit(addr) && inflow.is_open()
-        });
-        // No host and port match if a proxy or a relay was given a name.
-        let is_match = |other: &Multiaddr| other.iter().take(2).eq(addr.iter().take(2));
-        let has_match = candidates.clone().any(|(_, other, _)| is_match(other));
-        let meant = candidates.filter(|(_, other, _)| !has_match || is_match(other));
-        let oldest = meant.map(|(.., inflow)| inflow.0.lock().heard_at).min().flatten();
-        oldest.is_some_and(|heard_at| now < heard_at + time)
+        let connection = connections.iter().find(|(_, other, _)| *other == Some(id));
+        connection
+            .and_then(|(.., inflow)| inflow.0.lock().heard_at)
+            .is_some_and(|heard_at| now < heard_at + time)
     }
 }
 
@@ -128,27 +132,37 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_connection_does_not_vouch_for_a_silent_one() {
-        let peer = PeerId::random();
-        let addr = |text: &str| text.parse::<Multiaddr>().expect("an address");
-        let home = addr("/ip4/192.0.2.1/tcp/4001");
-        let office = addr("/ip4/192.0.2.2/tcp/4001");
+    fn each_connection_of_a_peer_is_judged_by_its_own_bytes() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let peers = [PeerId::random(), PeerId::random()];
         let arrivals = Arrivals::default();
         let now = Instant::now();
-        let connect = |addr: &Multiaddr| {
+        let mut open = Vec::new();
+        let mut established_count = 0;
+        for number in 0..200 {
+            let peer = peers[rng.usize(..2)];
             let inflow = Inflow::default();
-            arrivals.add(peer, addr.clone(), inflow.clone());
-            inflow
-        };
-        let hears = |addr| arrivals.hears(&peer, addr, CHECK_TIMEOUT, now);
-        let busy = connect(&home);
-        busy.on_received(1, now);
-        let _silent = connect(&office);
-        assert!(hears(&home) && !hears(&office));
-        assert!(!arrivals.hears(&peer, &home, CHECK_TIMEOUT, now + CHECK_TIMEOUT));
-        let silent_twin = connect(&home);
-        assert!(!hears(&home));
-        drop(silent_twin);
-        assert!(hears(&home));
+            arrivals.add(peer, inflow.clone());
+            let is_busy = rng.bool();
+            if is_busy {
+                inflow.on_received(1, now);
+            }
+            // The swarm refuses some connections, and reports the others a little later.
+            if rng.usize(..4) > 0 {
+                open.push((peer, ConnectionId::new_unchecked(number), is_busy, inflow));
+            } else {
+                drop(inflow);
+            }
+            if rng.bool() {
+                for (peer, id, ..) in &open[established_count..] {
+                    arrivals.on_established(peer, *id);
+                }
+                established_count = open.len();
+            }
+        }
+        for (_, id, is_busy, _) in &open[..established_count] {
+            assert_eq!(arrivals.hears(*id, CHECK_TIMEOUT, now), *is_busy, "{id}");
+            assert!(!arrivals.hears(*id, CHECK_TIMEOUT, now + CHECK_TIMEOUT));
+        }
     }
 }

@@ -102,9 +102,8 @@ impl Stack {
                 let yamux =
                     yamux::Config { origin, budget: Arc::clone(&self.budget), inflow: inflow.clone() };
                 let arrivals = self.outbound.arrivals.clone();
-                let addr = addr.clone();
                 let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer)
-                    .inspect_ok(move |(peer, _)| arrivals.add(*peer, addr, inflow));
+                    .inspect_ok(move |(peer, _)| arrivals.add(*peer, inflow));
                 let timeout_error = || Err(io::Error::other("Timeout has been reached"));
                 timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, timeout_error).boxed()
             }
