@@ -542,9 +542,7 @@ impl Rooms {
             }
             self.route(cx);
         }
-        for room in self.shared.membership.room_names().to_vec() {
-            self.recovery.poll_values(&room, &mut self.shared, cx);
-        }
+        self.recovery.poll_values(&mut self.shared, cx);
         self.recovery.begin_exchanges(&mut self.shared, cx);
     }
 

@@ -21,6 +21,8 @@ pub(crate) enum Need {
     Wants(Vec<u8>),
     /// The messages for the peer's encoded wants, up to a number of bytes.
     Messages(Vec<u8>, usize),
+    /// Permission to acknowledge a burst, so that the peer sends the next one.
+    Turn,
     /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
     /// `has_retained` adds the retained values. `only_unnumbered` selects only the messages without a number.
     Window { window: Window, max_window_bytes: usize, has_retained: bool, only_unnumbered: bool },

@@ -157,7 +157,7 @@ impl Exchanges {
         now: Instant,
     ) {
         let sweep = Sweep { only_fetches: true, terms: Some(offer.own.window.terms), ..Sweep::ALL };
-        self.values.begin(room.clone(), peer);
+        self.values.begin(peer);
         self.run_beside(
             Ended { is_for_values: true, ..Ended::new(peer, room, Some(sweep), now) },
             offer,

@@ -28,8 +28,8 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) struct ValueSchedule {
     /// The rooms that have neighbours.
     rooms: FlatMap<Room, RoomComparisons>,
-    /// The room and the neighbour of the running request. All rooms together have one at a time.
-    running: Option<(Room, PeerId)>,
+    /// The neighbour of the running request. All rooms together have one at a time.
+    running: Option<PeerId>,
 }
 
 struct RoomComparisons {
@@ -88,9 +88,9 @@ impl ValueSchedule {
         self.rooms.get(room)?.awaited_until
     }
 
-    /// Returns the room and the neighbour of the running request.
-    pub(crate) fn running(&self) -> Option<&(Room, PeerId)> {
-        self.running.as_ref()
+    /// Returns the neighbour of the running request.
+    pub(crate) fn running(&self) -> Option<PeerId> {
+        self.running
     }
 
     /// Returns when a request is due, or answers stop waiting.
@@ -118,8 +118,8 @@ impl ValueSchedule {
         }
     }
 
-    pub(super) fn begin(&mut self, room: Room, peer: PeerId) {
-        self.running = Some((room, peer));
+    pub(super) fn begin(&mut self, peer: PeerId) {
+        self.running = Some(peer);
     }
 
     /// Handles the outcome of a request whose values have been validated.

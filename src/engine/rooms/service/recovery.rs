@@ -35,7 +35,7 @@ use crate::{
             history::{
                 Pass,
                 limits::{HISTORY_FIRST, RETAINED_SUBJECTS},
-                link::{DataRequest, Link},
+                link::{DataRequest, Link, Need},
                 log::Remembered,
                 service::{Ended, ExchangeResult, Offer, delay},
                 sweep::Sweep,
@@ -102,6 +102,8 @@ pub(super) struct Recovery {
     errand_receiver: Receiver<DataRequest>,
     /// The errand that has woken the node.
     waking_errand: Option<DataRequest>,
+    /// The errands of the exchanges that pause for a request for [`values`].
+    paused: Vec<DataRequest>,
     /// When the next regular comparison with a random neighbour is due.
     next_comparison_at: Instant,
     /// The count of sent and delivered messages when a regular comparison was last due. While the count stays
@@ -127,6 +129,7 @@ impl Recovery {
             errand_sender,
             errand_receiver,
             waking_errand: None,
+            paused: Vec::new(),
             next_comparison_at: now + HISTORY_INTERVAL,
             last_message_count: 0,
             idle_rounds: 0,
@@ -195,7 +198,13 @@ impl Recovery {
     }
 
     pub(super) fn next_errand(&mut self) -> Option<DataRequest> {
-        self.waking_errand.take().or_else(|| self.errand_receiver.try_recv().ok())
+        loop {
+            let errand = self.waking_errand.take().or_else(|| self.errand_receiver.try_recv().ok())?;
+            if !matches!(errand.need, Need::Turn) {
+                return Some(errand);
+            }
+            self.paused.push(errand);
+        }
     }
 
     /// Returns when an exchange, a validation or the regular comparison is due.
@@ -267,7 +276,7 @@ impl Recovery {
                 let mut subscribers = state.topic().into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
-            let awaits_values = shared.exchanges.values.running() == Some(&(room.clone(), peer));
+            let awaits_values = shared.exchanges.values.running() == Some(peer);
             if is_peer_in_room && (awaits_values || is_withheld(&room, shared)) {
                 shared.exchanges.schedule.postpone(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
                 continue;

@@ -146,15 +146,9 @@ pub(super) async fn compare(
         let first: Step = read_with_timeout(stream).await?;
         let measured_after = first.measured_after.map_or(millis(wants_arrived.elapsed()), Steady::from);
         outcome.answered_by = Some(messages.now + measured_after + ROUNDING_MS);
-        let has_more_messages = receive(
-            stream,
-            first,
-            max_bytes,
-            &mut ended.envelopes,
-            &mut outcome.datings,
-            &mut ended.lent_keys,
-        )
-        .await?;
+        let turn = || link.get(room, peer, Need::Turn);
+        let received = (&mut ended.envelopes, &mut outcome.datings, &mut ended.lent_keys);
+        let has_more_messages = receive(stream, first, max_bytes, received, turn).await?;
         let has_more_runs = peer_header.is_some_and(|(_, has_more_runs)| has_more_runs);
         outcome.has_more = has_more_messages || has_more_runs;
         outcome.checkpoint =
@@ -225,14 +219,13 @@ async fn send(
 }
 
 /// Receives up to `bytes_left` bytes of messages, from `step` on. Returns whether the peer has left some for the
-/// next exchange.
-async fn receive(
+/// next exchange. A burst is acknowledged once `turn` has finished.
+async fn receive<Turn: Future<Output = io::Result<DataResponse>>>(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     mut step: Step,
     mut bytes_left: usize,
-    envelopes: &mut Vec<Vec<u8>>,
-    datings: &mut Vec<u64>,
-    lent_keys: &mut LentKeys,
+    (envelopes, datings, lent_keys): (&mut Vec<Vec<u8>>, &mut Vec<u64>, &mut LentKeys),
+    turn: impl Fn() -> Turn,
 ) -> io::Result<bool> {
     for _ in 0..MAX_MESSAGES_STEPS {
         lent_keys.take_from(&mut step);
@@ -244,7 +237,10 @@ async fn receive(
         }
         match step.handled {
             ANOTHER_STEP => {}
-            ANOTHER_BURST => write(stream, Step::default()).await?,
+            ANOTHER_BURST => {
+                turn().await?;
+                write(stream, Step::default()).await?;
+            }
             handled => return Ok(handled == ANOTHER_EXCHANGE),
         }
         step = read_with_timeout(stream).await?;

@@ -2,11 +2,12 @@
 //! the log, so it sends an errand to the node's loop. `run_errand` starts the query that the errand needs,
 //! and `supply` sends the result back.
 //!
-//! An errand has one of four needs. The first three are the steps of a comparison by numbers:
+//! An errand has one of five needs. The first four are the steps of a comparison by numbers:
 //!
 //! - `Runs`: list this node's runs that have changed since the neighbour's checkpoint.
 //! - `Wants`: choose the messages that this node wants of the runs that the neighbour has listed.
 //! - `Messages`: read the messages that the neighbour wants.
+//! - `Turn`: wait until the neighbour may send further messages. `values.rs` answers that.
 //! - `Window`: read this node's messages in a window, for a comparison by time.
 
 use std::time::Duration;
@@ -107,7 +108,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
                 only_unnumbered,
             })
         }
-        Need::Wants(_) | Need::Window { .. } => None,
+        Need::Wants(_) | Need::Turn | Need::Window { .. } => None,
     };
     if errand.is_peer_staying
         && let Some(query) = &mut query
@@ -150,6 +151,7 @@ fn supply(
     let history = shared.log.history();
     let mut response = DataResponse { now: shared.clocks.steady(), ..DataResponse::default() };
     match need {
+        Need::Turn => {}
         Need::Runs(_) => {
             response.found = found.unwrap_or_default();
             response.bytes =

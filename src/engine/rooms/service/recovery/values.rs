@@ -2,7 +2,7 @@
 //! [schedule](crate::engine::rooms::history::value_schedule) says so.
 //!
 //! The request is an ordinary comparison by time, from a node that claims to keep no messages. The values that it
-//! brings are [early](crate::engine::rooms::history::Early). The sweep pauses between its exchanges meanwhile.
+//! brings are [early](crate::engine::rooms::history::Early). The neighbour sends no further past meanwhile.
 
 use std::time::Instant;
 
@@ -16,6 +16,7 @@ use crate::{
     },
     engine::rooms::{
         history::{
+            link::DataResponse,
             value_schedule::{Comparison, SWEEP_PATIENCE},
             window::{Terms, Window},
         },
@@ -45,8 +46,21 @@ impl Shared {
 }
 
 impl Recovery {
-    /// Requests the values of a room from a neighbour, if that is due.
-    pub(crate) fn poll_values(&self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+    /// Requests the values that are due, and lets the exchanges continue that need not wait for those.
+    pub(crate) fn poll_values(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        for room in shared.membership.room_names().to_vec() {
+            self.poll_values_of(&room, shared, cx);
+        }
+        let running = shared.exchanges.values.running();
+        while let Some(index) =
+            self.paused.iter().position(|errand| errand.news.is_some() || running != Some(errand.peer))
+        {
+            // The exchange may have ended.
+            let _ = self.paused.swap_remove(index).answer.send(DataResponse::default());
+        }
+    }
+
+    fn poll_values_of(&self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let Shared { membership, exchanges, .. } = shared;
         // In a private room, a subscriber becomes a neighbour only when it has proved that it is a member.
         let is_present = |peer: &PeerId| {
