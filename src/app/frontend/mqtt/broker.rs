@@ -103,6 +103,8 @@ pub(super) struct Broker {
     /// Whether the end of the journal was lost to damage, so that the queues may lack messages of this node's
     /// own clients.
     pub(super) may_lack_own_messages: bool,
+    /// Whether the sessions come from the journal, as after a crash.
+    pub(super) is_recovered: bool,
     /// While publishers wait for a slow subscriber, the time at which they stop waiting.
     pub(super) congested_until: Option<Uptime>,
     /// Set after publishers have waited for a subscriber in vain. Until this time they wait neither for a
@@ -195,6 +197,7 @@ impl Broker {
             leaf: None,
             is_site: false,
             may_lack_own_messages: false,
+            is_recovered: false,
             congested_until: None,
             no_waiting_until: Uptime(0),
             turn_work: 0,
@@ -490,6 +493,13 @@ impl Broker {
                 // be loaded.
                 let is_in_stored_queues =
                     !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
+                // The room can get a message before the journal has the queues, except at QoS 2. Its publisher had no
+                // acknowledgement then, but a retained message must still be each subscriber's last.
+                let may_be_uncommitted =
+                    self.is_recovered && !is_of_current_series && data.values().all(|value| value.qos < 2);
+                if is_in_stored_queues && may_be_uncommitted && *rank != UNRETAINED_RANK && !is_outdated {
+                    return self.distribute_missed(envelope);
+                }
                 if is_of_current_series || is_in_stored_queues {
                     // Distributing the messages again would duplicate them, so only the retained ones matter.
                     return self.retain_and_notify_subscribers(message, *rank, *age);

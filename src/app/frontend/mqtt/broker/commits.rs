@@ -216,6 +216,7 @@ impl Broker {
             wall_seconds = self.read_entries(from, &mut sessions, age)?;
         }
         self.outbox.settled.clear();
+        self.is_recovered = true;
         for mut session in sessions.into_iter().filter(|session| !session.is_free()) {
             session.queue.put_in_order();
             session.age_messages(self.time_off_since(last_commit_at, wall_seconds));

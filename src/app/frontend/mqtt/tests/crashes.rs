@@ -99,6 +99,30 @@ fn a_receipt_waits_for_the_journal_which_has_a_message_once_for_all_sessions() {
 }
 
 #[test]
+fn a_retained_message_that_the_room_has_reaches_the_sessions_whether_or_not_the_journal_has_it() {
+    for (is_committed, is_in_history) in [(false, false), (false, true), (true, false), (true, true)] {
+        let home = &mut Home::new();
+        let mut away = home.connect(&[hello("a"), subscribe("t")]).0;
+        home.broker.close(&mut away, Reason::Closed);
+        let writer = &mut home.connect(&[hello("p")]).0;
+        home.talk(writer, &publish(QOS_1 | RETAIN, "t", b"closed"));
+        let local = Some(PeerId::random());
+        let message = Message { author: local, ..store(&mut home.broker, 1) };
+        if is_committed {
+            home.sync();
+        }
+
+        let home = &mut Home::start(2, BootTime::default(), &home.journal);
+        home.broker.local_peer = local;
+        if is_in_history {
+            home.broker.retain_silently(&message, message.time_ms, Duration::ZERO);
+        }
+        arrive(&mut home.broker, &message, Duration::ZERO, true);
+        assert!(home.connect(&[hello("a")]).1.ends_with(b"closed"), "{is_committed} {is_in_history}");
+    }
+}
+
+#[test]
 fn a_journal_that_fails_holds_back_receipts_and_nothing_else() {
     let home = &mut Home::new();
     let client = &mut home.connect(&[hello("a")]).0;
