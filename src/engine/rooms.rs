@@ -35,7 +35,7 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::link_progress::LinkProgress,
+    history::ledger::{link_progress::LinkProgress, unreadable::Summary as MissingMessages},
     provenance::{Epoch, Source},
     service::{
         Arrival, Intent, Outcome, Progress,

@@ -10,6 +10,11 @@ use crate::{
 /// More than a room remembers closed invitations.
 const MANY_INVITATIONS: usize = 70;
 
+/// More than a notice has earlier keys.
+const MANY_KEYS: usize = 1060;
+
+const BROKER: &[&str] = &["--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM];
+
 /// More than fits into an envelope.
 const LARGE_BYTES: usize = 20_000;
 
@@ -139,32 +144,33 @@ fn thorough_a_keeper_passes_on_messages_after_any_number_of_key_changes() {
     }
 }
 
-/// Only listed members get a fork, so a newcomer lacks its key until an owner has merged it.
+/// Returns an owner and a member that are off, and a running newcomer. The member has a retained message whose
+/// key the newcomer lacks: only listed members get a fork, until an owner has merged it.
+fn newcomer_without_key(world: &mut World, options: &[&str]) -> (Member, Member, Member) {
+    let [ada, bob, store] = private_room(world, [DISK; 3]);
+    let for_owner = invitation(world, &ada, "owner");
+    world.ok(bob.machine, json!({"cmd": "join", "room": for_owner}));
+    world.run_for(seconds(20));
+    world.stop(bob.machine);
+    change_key(world, &ada, 1);
+    send(world, &ada, "valve", "open", true);
+    world.run_for(seconds(10));
+    world.stop(ada.machine);
+    world.stop(store.machine);
+    bob.start(world);
+    change_key(world, &bob, 3);
+    let invitation = invitation(world, &bob, "ephemeral");
+    // The newcomer carries Bob's notice to the store.
+    let late = join(world, "late", &invitation, &bob, options);
+    world.stop(bob.machine);
+    (bob, store, late)
+}
+
 #[test]
 fn a_message_under_an_unknown_key_is_a_gap_until_an_owner_brings_the_key() {
     simulate(|world| {
-        let [ada, bob, store] = private_room(world, [DISK; 3]);
-        let for_owner = invitation(world, &ada, "owner");
-        world.ok(bob.machine, json!({"cmd": "join", "room": for_owner}));
-        world.run_for(seconds(20));
-        world.stop(bob.machine);
-        change_key(world, &ada, 1);
-        send(world, &ada, "valve", "open", true);
-        world.run_for(seconds(10));
-        world.stop(ada.machine);
-        world.stop(store.machine);
-        bob.start(world);
-        change_key(world, &bob, 3);
-        let invitation = invitation(world, &bob, "ephemeral");
-        // The newcomer carries Bob's notice to the store.
-        let late = join(
-            world,
-            "late",
-            &invitation,
-            &bob,
-            &["--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM, "--metrics", "127.0.0.1:9464"],
-        );
-        world.stop(bob.machine);
+        let options = [BROKER, &["--metrics", "127.0.0.1:9464"]].concat();
+        let (bob, store, late) = newcomer_without_key(world, &options);
         let early_reader = late.follow(world);
         let mut live_reader = Follower::new(late.machine, json!({"room": ROOM}));
         live_reader.resume(world);
@@ -185,6 +191,88 @@ fn a_message_under_an_unknown_key_is_a_gap_until_an_owner_brings_the_key() {
         world.run_for(seconds(60));
         assert_eq!(sub(world, &late, &["--last"]), (vec!["open".into()], false));
         assert_eq!(gaps(world, &late), [false; 6]);
+    });
+}
+
+/// Starts a leaf of `hub` that is an MQTT broker.
+fn leaf_of(world: &mut World, hub: &Member, name: &str) -> Member {
+    let invite = json!({"cmd": "invite", "room": ROOM, "role": "leaf", "as": name});
+    let invitation = world.ok(hub.machine, invite).text("invitation").to_owned();
+    let common = ["--tcp-only", "--dht", "off", "--room", &invitation];
+    let options = [&common, DISK, BROKER].concat().into_iter().map(String::from).collect();
+    let leaf = Member { machine: world.add_machine(name), options };
+    leaf.start(world);
+    world.run_for(seconds(5));
+    leaf
+}
+
+fn has_fault_of_room(world: &mut World, member: &Member) -> bool {
+    let status = world.ok(member.machine, json!({"cmd": "status"}));
+    status.list("faults").iter().any(|fault| fault["subject"] == format!("messages of {ROOM}"))
+}
+
+#[test]
+fn leaves_get_a_gap_and_brokers_a_fault_while_their_hub_lacks_a_key() {
+    simulate(|world| {
+        let (bob, store, hub) = newcomer_without_key(world, BROKER);
+        let early = leaf_of(world, &hub, "early");
+        // The gap must not depend on the leaf's clock.
+        world.set_wall_clock(early.machine, world.true_time() + seconds(3600));
+        let mut reader = Follower::new(early.machine, json!({"room": ROOM}));
+        reader.resume(world);
+        assert_eq!(gaps(world, &early), [false; 6]);
+
+        store.start(world);
+        world.ok(hub.machine, json!({"cmd": "connect", "addr": world.address(store.machine)}));
+        world.wait_until("the leaf's reader gets a gap", |world| !reader.gaps(world).is_empty());
+        world.wait_until("the leaf's broker warns", |world| world.has_logged(early.machine, "were missed"));
+        let later = leaf_of(world, &hub, "later");
+        assert_eq!(reader.gaps(world).len(), 1);
+        world.stop(store.machine);
+        for node in [&hub, &early] {
+            world.stop(node.machine);
+        }
+        early.start(world);
+        assert_eq!(gaps(world, &early), [true; 6]);
+        assert_eq!(gaps(world, &later), [true; 6]);
+        hub.start(world);
+        assert_eq!([&hub, &early, &later].map(|node| has_fault_of_room(world, node)), [true; 3]);
+
+        world.stop(later.machine);
+        store.start(world);
+        bob.start(world);
+        world.poll_until("the hub has read the message", |world| !has_fault_of_room(world, &hub));
+        later.start(world);
+        for leaf in [&early, &later] {
+            world.poll_until("the leaf's fault ends", |world| !has_fault_of_room(world, leaf));
+            assert_eq!(gaps(world, leaf), [false; 6]);
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow, so the gate runs it"]
+fn thorough_a_message_under_a_key_that_the_notice_has_dropped_is_a_gap() {
+    simulate(|world| {
+        let [owner, store] = private_room(world, [DISK; 2]);
+        send(world, &owner, "valve", "open", true);
+        world.run_for(seconds(5));
+        change_key(world, &owner, 1);
+        send(world, &owner, "log", "old", false);
+        world.run_for(seconds(5));
+        world.stop(store.machine);
+        change_key(world, &owner, MANY_KEYS);
+        let invitation = invitation(world, &owner, "member");
+        store.start(world);
+        world.run_for(seconds(20));
+        world.stop(owner.machine);
+        let late = join(world, "late", &invitation, &store, &[]);
+        assert_eq!(sub(world, &late, &["--since", "1d"]), (vec!["open".into()], true));
+        assert_eq!(gaps(world, &late), [true; 6]);
+
+        owner.start(world);
+        world.run_for(seconds(60));
+        assert_eq!(sub(world, &late, &["--since", "1d"]), (vec!["old".into(), "open".into()], false));
     });
 }
 

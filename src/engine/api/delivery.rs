@@ -168,7 +168,10 @@ impl<'a> Delivery<'a> {
             offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(batch.messages)),
             age: self.age,
             // The clean sessions began before any batch that they get ahead of the log.
-            is_earlier: (batch.is_earlier() && audience != Audience::Clean) || batch.standing.is_winner_early,
+            is_earlier: batch.standing.is_winner_early
+                || (batch.is_earlier()
+                    && audience != Audience::Clean
+                    && !queue.lead.was_waiting_for(self.appended, self.age)),
             is_outdated: self.is_outdated(),
             overtaken,
             audience,

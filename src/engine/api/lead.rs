@@ -1,14 +1,17 @@
 //! Records which messages a reader without a cursor has got [ahead of the log](super::overtaking), so that it
 //! skips them when the log appends them.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::event::Audience;
-use crate::base::model::{
-    Room,
-    batch::Batch,
-    cursor::{Author, SequenceNumber, author_of},
-    dating::Steady,
+use crate::{
+    base::model::{
+        Room,
+        batch::{Appended, Batch},
+        cursor::{Author, SequenceNumber, author_of},
+        dating::Steady,
+    },
+    engine::limits::HISTORY_YOUNG,
 };
 
 /// How far a reader without a cursor has read ahead of the logs. The MQTT server has one for all its clean
@@ -73,6 +76,15 @@ impl Lead {
             Some(next) => batch.place.number < next,
             None => self.has_overtaken(batch),
         }
+    }
+
+    /// Whether the clean MQTT sessions get a fetched batch of this `age` like a live one.
+    ///
+    /// Any member's exact age counts, although it could be a lie about a replay. MQTT clients see no author, so
+    /// that member could as well publish the message itself.
+    pub(super) fn was_waiting_for(&self, Appended { batch, is_late, .. }: &Appended, age: Duration) -> bool {
+        let is_timely = !is_late && (age <= HISTORY_YOUNG || batch.is_of_series());
+        is_timely && batch.written.is_exact && self.began.is_some_and(|began| age < began.elapsed())
     }
 
     /// Returns the MQTT sessions that get a batch from the log. All get a current retained message that they

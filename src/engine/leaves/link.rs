@@ -34,7 +34,7 @@ use crate::{
     },
     engine::{
         api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, Epoch, FarEnd, Progress, Read, Source},
+        rooms::{Arrival, Bridge, BridgedMessage, Epoch, FarEnd, MissingMessages, Progress, Read, Source},
     },
 };
 
@@ -78,6 +78,8 @@ struct SendState {
     read_at: Steady,
     /// At a hub: when it last sent its clock.
     clock_sent_at: Steady,
+    /// At a hub: the [`Frame::missing`] that the leaf knows.
+    reported_missing: Option<MissingMessages>,
     /// Messages that are sent but not acknowledged.
     in_flight: VecDeque<InFlight>,
     /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
@@ -359,6 +361,9 @@ impl Link {
             (Some(transit), Some(hub_clock)) => transit.delay_ms(hub_clock, now),
             _ => 0,
         };
+        if self.far_end.is_hub() {
+            bridge.on_missing_messages(&self.far_end.room, frame.missing.unwrap_or_default());
+        }
         if u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis() {
             self.receiving.has_late_frame = true;
         }
@@ -535,7 +540,10 @@ impl Link {
             receiving.is_urgent = false;
         }
         let steady = bridge.steady();
-        let is_clock_due = steady - sending.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
+        let missing = bridge.missing_messages(&far_end.room);
+        // With the clock, a frame is sent even if nothing is missing any more.
+        let is_clock_due = sending.reported_missing.replace(missing) != Some(missing)
+            || steady - sending.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
         // A perishable message is a command that the leaf drops if it is late. The leaf needs the hub's clock
         // to tell.
         if !far_end.is_hub() && (is_clock_due || frame.messages.iter().any(BridgedMessage::is_perishable)) {
@@ -543,6 +551,7 @@ impl Link {
             sending.clock_sent_at = steady;
         }
         if frame != Frame::default() {
+            frame.missing = (!far_end.is_hub() && missing != MissingMessages::default()).then_some(missing);
             // A leaf tells its hub how many messages it has yet to send. `true` says that this node is the
             // leaf.
             if far_end.is_hub() && !sending.unsent.is_empty() {

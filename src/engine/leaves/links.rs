@@ -115,6 +115,7 @@ struct LogEnd {
     is_leaf: bool,
     /// The offset up to which the log could be sent.
     offset: u64,
+    missing: crate::engine::rooms::MissingMessages,
 }
 
 /// A commit that records some links, each given by its peer and its number.
@@ -390,7 +391,9 @@ impl Links {
         let mut has_log_grown = false;
         self.log_ends.retain(|room, end| {
             let offset = bridge.sendable_end(room, end.is_leaf);
-            if offset != end.offset {
+            let missing = bridge.missing_messages(room);
+            if offset != end.offset || missing != end.missing {
+                end.missing = missing;
                 end.offset = offset;
                 has_log_grown = true;
             }

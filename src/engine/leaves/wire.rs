@@ -8,7 +8,7 @@ use libp2p::StreamProtocol;
 
 use crate::{
     base::model::cursor::Mark,
-    engine::rooms::{BridgedMessage, Epoch},
+    engine::rooms::{BridgedMessage, Epoch, MissingMessages},
 };
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
@@ -96,6 +96,9 @@ pub(crate) struct Frame {
     /// sends it with each command of QoS 0, and periodically in between.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
+    /// What the hub lacks of the room's messages. Each of its frames has that, unless it lacks nothing.
+    #[prost(message, optional, tag = "15")]
+    pub(super) missing: Option<MissingMessages>,
     /// Sent by a leaf whenever the kinds of its active faults have changed. A link starts with no faults.
     #[prost(message, optional, tag = "7")]
     pub(super) faults: Option<FaultReport>,

@@ -6,7 +6,8 @@
 //! is set back gives new runs lower IDs, and the steady time stands still while the node is off.
 //!
 //! A floor alone would also cover the runs that never arrived, such as an absent sensor's queue. So it applies only
-//! to the runs whose fingerprints are listed, for as far back as that list reaches.
+//! to the runs whose fingerprints are listed, for as far back as that list reaches. Beyond the list, nothing shows
+//! whether a message has arrived, so its refusal is reported as a gap.
 
 use std::cmp::Ordering;
 
@@ -20,7 +21,7 @@ use crate::base::{
 /// and so many take up to 2 KiB.
 const MAX_AUTHOR_FLOORS: usize = 64;
 
-/// Maximum number of fingerprints of forgotten runs. Each commit writes them too, and so many take two pages. At the
+/// Maximum number of fingerprints of forgotten runs. Each commit writes them too, and so many take three pages. At the
 /// limit, the older half is dropped.
 const MAX_FINGERPRINTS: usize = 2048;
 
@@ -34,9 +35,10 @@ pub(crate) struct Floors {
     /// The shared floor of all other authors. It exists once `authors` has overflowed.
     #[prost(message, optional, tag = "2")]
     others: Option<Floor>,
-    /// The fingerprints of the forgotten runs, the latest last. Empty if the floors apply to all runs.
-    #[prost(fixed32, repeated, tag = "3")]
-    fingerprints: Vec<u32>,
+    /// The fingerprints of the forgotten runs, the latest last. Empty if the floors apply to all runs. The upper
+    /// half of each number is the run's [`Floor::end`], or 0 if that is unknown.
+    #[prost(uint64, repeated, tag = "6")]
+    fingerprints: Vec<u64>,
     /// When the last message was written of any forgotten run that has no fingerprint.
     #[prost(sint64, optional, tag = "4")]
     unlisted_until: Option<Steady>,
@@ -100,7 +102,7 @@ impl Floors {
         let author = floor.author;
         // Run 0 stands for the messages without a number.
         if floor.run != 0 {
-            self.list((author, floor.run));
+            self.list((author, floor.run), floor.end);
         }
         let floor = floor.raised_to(self.floor_of(author));
         self.authors.retain(|other| other.author != author);
@@ -113,7 +115,7 @@ impl Floors {
     }
 
     /// Adds the fingerprint of a run that is about to raise a floor.
-    fn list(&mut self, id: RunId) {
+    fn list(&mut self, id: RunId, end: Option<u32>) {
         let latest = self.authors.iter().chain(&self.others).map(|floor| floor.written_at).max();
         if self.fingerprints.is_empty() {
             self.unlisted_until = latest;
@@ -124,14 +126,14 @@ impl Floors {
         if self.fingerprints.len() == MAX_FINGERPRINTS / 2 {
             self.older_half_until = latest;
         }
-        self.fingerprints.push(fingerprint(id));
+        self.fingerprints.push(u64::from(end.unwrap_or(0)) << 32 | u64::from(fingerprint(id)));
     }
 
     /// Returns the time up to which the messages of a run are below the floor, or `None` if the floor does
     /// not cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
         let floor = self.floor_of(author).filter(|floor| run <= floor.run)?;
-        if self.fingerprints.is_empty() || self.fingerprints.contains(&fingerprint((author, run))) {
+        if self.fingerprints.is_empty() || self.listed_end((author, run)).is_some() {
             return Some(floor.written_at);
         }
         Some(self.unlisted_until?.min(floor.written_at))
@@ -139,10 +141,21 @@ impl Floors {
 
     /// Like [`Self::until`], for the message of a run with this number.
     pub(crate) fn until_message(&self, id: RunId, number: u32) -> Option<Steady> {
-        let is_continuation =
-            |floor: Floor| (floor.author, floor.run) == id && floor.end.is_some_and(|end| number >= end);
-        let (author, _) = id;
-        if self.floor_of(author).is_some_and(is_continuation) { None } else { self.until(id) }
+        let until = self.until(id)?;
+        self.end_of(id).is_none_or(|end| number < end).then_some(until)
+    }
+
+    /// Returns the number after the last message that has arrived of a forgotten run, if that is known.
+    pub(crate) fn end_of(&self, id @ (author, _): RunId) -> Option<u32> {
+        let floor = self.floor_of(author)?;
+        let own_end = if (floor.author, floor.run) == id { floor.end } else { None };
+        self.listed_end(id).filter(|end| *end > 0).max(own_end)
+    }
+
+    fn listed_end(&self, id: RunId) -> Option<u32> {
+        let fingerprint = fingerprint(id);
+        let listed = self.fingerprints.iter().filter(|listed| **listed as u32 == fingerprint);
+        listed.map(|listed| (listed >> 32) as u32).max()
     }
 
     fn floor_of(&self, author: Author) -> Option<Floor> {
@@ -174,15 +187,31 @@ fn fingerprint((author, run): RunId) -> u32 {
 mod tests {
     use super::*;
 
+    /// The model is the plain list of how many messages of each run have arrived.
     #[test]
-    fn a_floor_spares_the_messages_with_which_the_last_forgotten_run_continues() {
-        let author = libp2p::PeerId::random();
-        let [earlier, last] = [1, 2].map(|run| Run { next_number: 5, ..Run::new(author, run, 100) });
-        let mut floors = Floors::default();
-        floors.raise_to_run(&last);
-        floors.raise_to_run(&earlier);
-        assert_eq!([4, 5].map(|number| floors.until_message(last.id(), number)), [Some(100), None]);
-        assert_eq!(floors.until_message(earlier.id(), 5), Some(100));
+    fn a_message_that_never_arrived_is_accepted_or_in_doubt() {
+        let authors = Vec::from_iter((0..3 * MAX_AUTHOR_FLOORS).map(|_| libp2p::PeerId::random()));
+        for (seed, count) in (0..).zip([1, 33, 300, 2 * MAX_FINGERPRINTS]) {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let runs = Vec::from_iter((1..=count as u64).map(|run| Run {
+                next_number: rng.u32(..4),
+                ..Run::new(authors[rng.usize(..authors.len().min(count))], run, run.cast_signed())
+            }));
+            let mut floors = Floors::default();
+            for run in runs.iter().filter(|run| run.next_number > 0) {
+                floors.raise_to_run(run);
+            }
+            let mut doubts = 0;
+            for run in runs.iter().step_by(count.div_ceil(300)) {
+                let is_refused = |number| floors.until_message(run.id(), number) >= Some(run.last_written_at);
+                assert!(run.next_number == 0 || is_refused(run.next_number - 1), "it would come twice");
+                if is_refused(run.next_number) {
+                    assert_eq!(floors.end_of(run.id()), None, "it is refused in silence");
+                    doubts += 1;
+                }
+            }
+            assert_eq!(doubts > 0, count > MAX_FINGERPRINTS);
+        }
     }
 
     #[test]

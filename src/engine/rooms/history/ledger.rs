@@ -117,6 +117,9 @@ pub(crate) struct Checkpoint {
     pub(crate) changes: u64,
     /// When it fetches the runs after this checkpoint, this node wants no messages up to this timestamp.
     pub(crate) after: Timestamp,
+    /// Whether this node has refused readings that the neighbour has written, and so must not confirm them. Such a
+    /// checkpoint is not stored, so the next start finds those readings again.
+    pub(crate) has_refused: bool,
 }
 
 impl Ledger {
@@ -168,6 +171,12 @@ impl Ledger {
         }
         // A neighbour may have received the message a moment later than this node.
         last_written_at.saturating_add(millis(GOSSIP_SPREAD_TIME))
+    }
+
+    /// Returns the number after the last message that has arrived of a forgotten run. With `None`, the messages
+    /// below the [floor](Self::floor) may never have arrived.
+    pub(crate) fn end_of_forgotten(&self, id: RunId) -> Option<u32> {
+        self.floors.end_of(id).max(self.disk_floors.end_of(id))
     }
 
     /// Records the arrival of a numbered message.

@@ -276,6 +276,11 @@ pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
 }
 
 impl Offered {
+    /// Whether the run has messages other than chat.
+    pub(crate) fn has_readings(&self) -> bool {
+        self.bytes[1] > 0
+    }
+
     /// Estimates the number of the first message to fetch, so that the messages from there on take
     /// `share_cap` bytes. All messages together take `bytes`.
     fn first_number_that_fits(&self, bytes: u64, share_cap: u64) -> u32 {

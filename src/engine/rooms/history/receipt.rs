@@ -54,7 +54,9 @@ impl Ended {
     /// Returns what the exchange shows about the readings that the peer has. Only numbers show that.
     pub(crate) fn evidence_of_readings(&self) -> Option<Evidence> {
         let outcome = self.by_numbers.as_ref()?;
-        let is_complete = self.receipt() == Some(Receipt::Member) && !self.window.has_disk_failed;
+        let is_complete = self.receipt() == Some(Receipt::Member)
+            && !self.window.has_disk_failed
+            && !self.window.has_refused;
         Some(Evidence {
             offered_until: is_complete.then_some(outcome.began),
             first_sent: outcome.first_own_reading,

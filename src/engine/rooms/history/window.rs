@@ -10,7 +10,8 @@
 //!                 and optionally waiting_from        8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, 32 messages are paced,
-//!                 64 it is unsure of its retained values, halvings << 8
+//!                 64 it is unsure of its retained values,
+//!                 128 it has refused readings of the other side, halvings << 8
 //! ```
 
 use super::limits;
@@ -29,6 +30,7 @@ enum Flag {
     HasDiskFailed = 16,
     IsPaced = 32,
     IsUnsure = 64,
+    HasRefused = 128,
 }
 
 /// A span of timestamps, and the state of the side that sends it.
@@ -60,6 +62,8 @@ pub(crate) struct Window {
     pub(crate) is_paced: bool,
     /// Whether the side is [unsure](super::value_schedule) of its retained values.
     pub(crate) is_unsure: bool,
+    /// Whether the side has refused readings that the other side has written, so that the exchange confirms none.
+    pub(crate) has_refused: bool,
     /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
     /// The timestamp from which on the side has messages that wait for a receiver. The other side compares and
@@ -115,6 +119,7 @@ impl Window {
             | bit(Flag::HasDiskFailed, self.has_disk_failed)
             | bit(Flag::IsPaced, self.is_paced)
             | bit(Flag::IsUnsure, self.is_unsure)
+            | bit(Flag::HasRefused, self.has_refused)
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
@@ -147,6 +152,7 @@ impl Window {
             has_disk_failed: has(Flag::HasDiskFailed),
             is_paced: has(Flag::IsPaced),
             is_unsure: has(Flag::IsUnsure),
+            has_refused: has(Flag::HasRefused),
             progress: Progress {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

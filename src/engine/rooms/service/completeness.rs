@@ -1,10 +1,10 @@
 //! Decides whether an answer from a room's history lacks messages that no hole in a run reveals: those that
-//! this node cannot read, and retained values for which it has no space. Readers, listings and searches all
-//! ask here, and report a gap of unknown size.
+//! this node or its hub cannot read or has refused, and retained values for which it has no space. Readers,
+//! listings and searches all ask here, and report a gap of unknown size.
 
 use std::sync::Arc;
 
-use super::shared::Shared;
+use super::{bridge::Bridge, shared::Shared};
 use crate::{
     base::{
         features,
@@ -12,14 +12,17 @@ use crate::{
     },
     engine::{
         api::{Event, feed::Feed},
-        rooms::history::{Entry, ledger::unreadable::Unreadable},
+        rooms::history::{
+            Entry,
+            ledger::unreadable::{Summary, Unreadable},
+        },
     },
 };
 
 impl Shared {
-    /// Whether this node has dropped an unreadable message from `start` on.
+    /// Whether this node has dropped an unreadable or doubtful message from `start` on.
     pub(super) fn lacks_messages_since(&self, room: &Room, start: Timestamp) -> bool {
-        features::PRIVATE.is_built && self.log.unreadable(room).is_some_and(|record| record.has_since(start))
+        self.log.unreadable(room).is_some_and(|record| record.has_since(start))
     }
 
     /// Whether this node may have dropped a retained value, for any reason.
@@ -69,6 +72,22 @@ impl Shared {
 
     fn has_unreadable_values(&self, room: &Room) -> bool {
         features::PRIVATE.is_built && self.log.unreadable(room).is_some_and(Unreadable::may_have_retained)
+    }
+}
+
+impl Bridge<'_> {
+    /// Returns what the leaves of this hub miss, since the hub lacks it itself.
+    pub(crate) fn missing_messages(&self, room: &Room) -> Summary {
+        self.shared.log.unreadable(room).map(Unreadable::summary).unwrap_or_default()
+    }
+
+    /// Handles the hub's [`Self::missing_messages`] at a leaf.
+    pub(crate) fn on_missing_messages(&mut self, room: &Room, summary: Summary) {
+        let Shared { log, clocks, .. } = &mut *self.shared;
+        let adopt = |record: &mut Unreadable| record.adopt(summary, clocks.time(), clocks.steady());
+        if log.change_unreadable(room, clocks.now(), &adopt) {
+            self.shared.report_unreadable(room);
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! A message is stale if its timestamp cannot rule out a replay. Its author is then asked for an echo, the
 //! answer to a challenge.
 
+mod doubt;
 mod fetched;
 
 use std::net::IpAddr;

@@ -413,6 +413,7 @@ impl Recovery {
         window.is_unsure = shared.exchanges.values.is_unsure(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
         window.has_disk_failed = shared.log.is_disk_away() || shared.log.has_failed();
+        window.has_refused = state.order.ledger.checkpoint(peer).is_some_and(|at| at.has_refused);
         window.progress = state.order.progress(peer);
         window.waiting_from = if shared.membership.privacy().is_keeper_of(room) {
             state.order.ledger.undelivered.reach(shared.clocks.steady())

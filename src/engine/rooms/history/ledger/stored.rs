@@ -244,9 +244,10 @@ impl Ledger {
     /// Returns the writes that store what has changed since the ledger had the counts `since`.
     pub(crate) fn writes(&self, since: Counts, mask: Option<Mask>) -> impl Iterator<Item = Write> {
         let starts = self.earlier_starts.iter().copied().chain([(self.id, self.counts)]);
+        let checkpoints = self.checkpoints.iter().filter(|(_, at)| !at.has_refused);
         let mut state = State {
             starts: starts.flat_map(|(id, counts)| [id, counts.length, counts.changes]).collect(),
-            checkpoints: self.checkpoints.iter().flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),
+            checkpoints: checkpoints.flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),
             joined: self.joined.map(|(steady, _)| steady),
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,

@@ -1,6 +1,7 @@
-//! Records the messages that neighbours have sent, and that this node has dropped because it cannot read them.
+//! Records the messages that neighbours have sent, and that this node has dropped because it cannot read them,
+//! or cannot tell whether it has had them. A leaf records what its hub has dropped.
 //!
-//! The run and the number of such a message are encrypted, so no hole in a run shows that it is missing.
+//! No hole in a run shows that such a message is missing, since its run is encrypted or forgotten.
 
 use crate::base::model::{MessageId, Timestamp, dating::Steady};
 
@@ -18,6 +19,19 @@ pub(crate) struct Unreadable {
     /// The messages that readers miss.
     #[prost(message, repeated, tag = "2")]
     messages: Vec<UnreadableMessage>,
+    /// The latest message that was refused, since it may belong to a forgotten run. No notice changes that.
+    #[prost(message, optional, tag = "3")]
+    refused: Option<UnreadableMessage>,
+}
+
+/// What a hub tells its leaves about its record. The default means that nothing is missing.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Summary {
+    /// The beginning of the ID of the latest missing message.
+    #[prost(fixed64, optional, tag = "1")]
+    latest: Option<u64>,
+    #[prost(bool, tag = "2")]
+    may_have_retained: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -45,7 +59,7 @@ impl Unreadable {
     /// Returns the record for a history that was stored without one. Any message may have been dropped there, so the
     /// neighbours are asked again.
     pub(super) fn unrecorded() -> Self {
-        Unreadable { awaits_notice: true, messages: Vec::new() }
+        Unreadable { awaits_notice: true, ..Unreadable::default() }
     }
 
     /// Records a dropped message. Returns whether the record is new.
@@ -67,6 +81,33 @@ impl Unreadable {
         is_later
     }
 
+    /// Records a refused message. Returns whether it is later than all others.
+    pub(crate) fn refuse(&mut self, new: UnreadableMessage) -> bool {
+        let known = self.refused.filter(|known| known.time >= new.time);
+        self.refused = Some(UnreadableMessage { sent_at: new.sent_at, ..known.unwrap_or(new) });
+        known.is_none()
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let latest = self.missing().max_by_key(|message| message.time);
+        Summary { latest: latest.map(|message| message.id), may_have_retained: self.may_have_retained() }
+    }
+
+    /// Makes a leaf's record match its hub's. Returns whether it has changed.
+    ///
+    /// The missing messages get the leaf's present `time`, since the two clocks need not agree.
+    pub(crate) fn adopt(&mut self, summary: Summary, time: Timestamp, sent_at: Steady) -> bool {
+        let has_changed = summary != self.summary();
+        let time = match self.messages.first() {
+            Some(known) if !has_changed => known.time,
+            _ => time.bits(),
+        };
+        let may_be_retained = summary.may_have_retained;
+        let message = summary.latest.map(|id| UnreadableMessage { id, time, may_be_retained, sent_at });
+        *self = Unreadable { messages: Vec::from_iter(message), ..Unreadable::default() };
+        has_changed
+    }
+
     /// Forgets a message that this node has read. Returns whether it was the last one of its kind, which may have
     /// stood for unrecorded ones.
     pub(crate) fn remove(&mut self, id: &MessageId) -> bool {
@@ -78,11 +119,12 @@ impl Unreadable {
     /// Forgets the messages that no neighbour has sent since `cutoff`. This node would have deleted them by now.
     pub(crate) fn expire(&mut self, cutoff: Steady) {
         self.messages.retain(|message| message.sent_at >= cutoff);
+        self.refused.take_if(|message| message.sent_at < cutoff);
     }
 
     /// Whether a message from `start` on is missing.
     pub(crate) fn has_since(&self, start: Timestamp) -> bool {
-        self.messages.iter().any(|message| message.time >= start.bits())
+        self.missing().any(|message| message.time >= start.bits())
     }
 
     /// Whether a retained message may be missing.
@@ -101,13 +143,20 @@ impl Unreadable {
         for message in &later.messages {
             self.add(*message);
         }
+        if let Some(message) = later.refused {
+            self.refuse(message);
+        }
     }
 
     /// Converts the record to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
-        for message in &mut self.messages {
+        for message in self.messages.iter_mut().chain(&mut self.refused) {
             message.sent_at = message.sent_at.saturating_add(by);
         }
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &UnreadableMessage> {
+        self.messages.iter().chain(&self.refused)
     }
 
     fn count(&self, may_be_retained: bool) -> usize {
@@ -138,6 +187,7 @@ mod tests {
                 })
                 .collect();
             let mut record = Unreadable::default();
+            let mut at_leaf = Unreadable::default();
             let mut must_compare = true;
             loop {
                 if must_compare {
@@ -147,11 +197,15 @@ mod tests {
                     let start = Timestamp::from_ms(random.u64(..500));
                     assert_eq!(record.has_since(start), dropped.iter().any(|(_, time, _)| *time >= start));
                 }
-                assert_eq!(record.has_since(Timestamp::default()), !dropped.is_empty());
-                assert_eq!(
-                    record.may_have_retained(),
-                    dropped.iter().any(|(.., may_be_retained)| *may_be_retained)
-                );
+                at_leaf.adopt(record.summary(), Timestamp::default(), 0);
+                assert!(!at_leaf.adopt(record.summary(), Timestamp::END, 0), "a repetition is no new gap");
+                for record in [&record, &at_leaf] {
+                    assert_eq!(record.has_since(Timestamp::default()), !dropped.is_empty());
+                    assert_eq!(
+                        record.may_have_retained(),
+                        dropped.iter().any(|(.., may_be_retained)| *may_be_retained)
+                    );
+                }
                 assert!(record.messages.len() <= 2 * MAX_MESSAGES);
                 if dropped.is_empty() {
                     break;
@@ -159,6 +213,17 @@ mod tests {
                 must_compare = record.remove(&dropped.swap_remove(random.usize(..dropped.len())).0);
             }
         }
+    }
+
+    #[test]
+    fn the_latest_refused_message_stands_for_all_and_awaits_no_notice() {
+        let mut record = Unreadable::default();
+        let message = |ms| UnreadableMessage::new(&[1; _], Timestamp::from_ms(ms), false, 20);
+        assert_eq!([5, 9, 9, 7].map(|ms| record.refuse(message(ms))), [true, true, false, false]);
+        assert_eq!([9, 10].map(|ms| record.has_since(Timestamp::from_ms(ms))), [true, false]);
+        assert!(!record.on_notice() && record.summary() != Summary::default());
+        record.expire(21);
+        assert_eq!(record, Unreadable::default());
     }
 
     #[test]

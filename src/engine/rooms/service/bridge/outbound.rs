@@ -257,6 +257,9 @@ impl Outbound {
         shared: &Shared,
     ) -> u64 {
         let delay_ms = self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
+        if shared.has_lost_key(&far.room, entry) {
+            messages.push_back(BridgedMessage::gap(0, entry.offsets().end));
+        }
         let mut entry_messages = messages_of(far, entry, shared);
         entry_messages.retain(|message| message.end > offsets.start);
         if let Some(late_end) = self.end_of_late_commands(far, entry, offsets.end, shared) {

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 
 use libp2p::PeerId;
 
-use super::{Intake, validate_as_keeper};
+use super::{Intake, doubt::Doubt, validate_as_keeper};
 use crate::{
     base::{
         features, logs,
@@ -77,7 +77,7 @@ pub(crate) struct Fetched {
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
-    /// Whether an envelope that readers miss was newly found to be unreadable.
+    /// Whether an envelope that readers miss was newly found to be unreadable, or was refused.
     pub(crate) has_gap: bool,
     /// How much each author has sent within this exchange, for the rate limit.
     author_rates: AuthorRates,
@@ -190,7 +190,7 @@ impl Intake {
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
         let Fetched {
-            ended: Ended { peer, room, began, envelopes, is_for_values, .. },
+            ended: Ended { peer, room, began, envelopes, window, is_for_values, .. },
             author_rates,
             validated_count,
             datings,
@@ -231,15 +231,24 @@ impl Intake {
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
+        entry.said.is_exact &= author == peer || !may_be_keeper(room, peer, shared);
         let endings = envelope.header.endings.clone();
         let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
         if *is_for_values && !is_retained_only {
             return Ok(!is_ignored && shared.log.retain_early(room, batch, entry, shared.clocks.now()));
         }
+        let doubt = if is_retained_only { None } else { Doubt::of(room, &entry, peer, window, shared) };
+        let is_queued = doubt.is_some_and(Doubt::is_queued);
         // A message below the floor belongs to a part of the history of which this node no longer knows what
         // has arrived. It may have been delivered before, so it counts only as a retained value.
-        if is_retained_only || shared.log.is_below_floor(room, &entry, &shared.clocks) {
-            return Ok(!is_ignored && shared.log.append_retained(room, batch, entry, &shared.clocks, cx));
+        if is_retained_only || (!is_queued && shared.log.is_below_floor(room, &entry, &shared.clocks)) {
+            let is_new = !is_ignored && shared.log.append_retained(room, batch, entry, &shared.clocks, cx);
+            if let Some(doubt) = doubt
+                && !(is_new || is_ignored)
+            {
+                *has_gap |= doubt.report_refusal(room, peer, has_age, shared);
+            }
+            return Ok(is_new);
         }
         if is_ignored {
             shared.ignore(batch, room, cx);
@@ -250,6 +259,13 @@ impl Intake {
         let source = Fetch::new(&batch, peer, was_live);
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
+}
+
+/// Whether a neighbour may be a keeper. A keeper cannot publish, so it must not pass a replay off as new either.
+fn may_be_keeper(room: &Room, peer: &PeerId, shared: &Shared) -> bool {
+    shared.membership.private().get(room).is_some_and(|access| {
+        access.has_keeper() && !access.is_lasting_member(peer) && !access.is_listed_or_ephemeral(peer)
+    })
 }
 
 /// Like [`open_fetched`], and keeps the record of unreadable messages. Sets `has_gap` if readers have a new gap.
@@ -301,7 +317,8 @@ fn note_unreadable(
     if !is_by_numbers {
         store_unreadable_id(room, data, peer, shared);
     }
-    missed.is_some_and(|message| shared.log.add_unreadable(room, message, shared.clocks.now()))
+    let now = shared.clocks.now();
+    missed.is_some_and(|message| shared.log.change_unreadable(room, now, &|record| record.add(message)))
 }
 
 /// Describes an unreadable message if it may be genuine: this node lacks its key, or the roster has forgotten
@@ -323,7 +340,8 @@ fn missed_message(room: &Room, id: &MessageId, data: &[u8], shared: &Shared) -> 
 
 /// Records that a fetched message was readable, in case it was not so before.
 fn note_readable(room: &Room, id: &MessageId, shared: &mut Shared) {
-    if features::PRIVATE.is_built && shared.log.unreadable_mut(room).is_some_and(|record| record.remove(id)) {
+    let now = shared.clocks.now();
+    if features::PRIVATE.is_built && shared.log.change_unreadable(room, now, &|record| record.remove(id)) {
         shared.compare_from_start(room);
     }
 }

@@ -10,7 +10,7 @@
 //! - `Turn`: wait until the neighbour may send further messages. `values.rs` answers that.
 //! - `Window`: read this node's messages in a window, for a comparison by time.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use futures::channel::oneshot;
 use libp2p::PeerId;
@@ -30,10 +30,11 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             history::{
-                ledger::{Checkpoint, undelivered::Undelivered},
+                ledger::{Checkpoint, Ledger, undelivered::Undelivered},
                 link::{DataRequest, DataResponse, Link, Need, News},
                 numbers::{self, Interest},
                 query::{Found, Query, Want},
+                runs::RunId,
                 window::Window,
             },
             limits,
@@ -240,7 +241,8 @@ fn wants(
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
     let budget = if news.is_some() { u64::MAX } else { shared.log.budget(room) };
-    let mut wants = numbers::wants(&numbers::decode_runs(runs, now), budget, &|run| {
+    let runs = numbers::decode_runs(runs, now);
+    let mut wants = numbers::wants(&runs, budget, &|run| {
         // The ordering stage knows from which number on its readers need the run, which it judges by the
         // run's first message.
         let began = Dating { at: run.began, is_exact: true, is_shown_time_trusted: false };
@@ -257,19 +259,41 @@ fn wants(
         after = Timestamp::default();
         narrow_to_news(&mut wants, news, order, now);
     }
-    // Messages of runs that the ledger may have forgotten are not requested, since they could be delivered
-    // twice.
-    for want in &mut wants {
-        let floor = order.ledger.floor(want.run, want.numbers.start);
-        if floor > want.since {
-            want.since = floor;
-            shared.log.report_floor(room);
-        }
-    }
+    // An author sends a permanent member the readings that it lacks anyway, and knows which it has had.
+    let is_permanent = shared.membership.is_lasting_member(room, &shared.membership.local());
+    let is_known_to_peer = |id @ (author, _): RunId| {
+        is_permanent && author == author_of(peer) && runs.iter().any(|run| run.id == id && run.has_readings())
+    };
+    let mut wants = leave_out_forgotten(wants, &order.ledger, &is_known_to_peer);
     if features::HISTORY.is_built {
         numbers::add_lost(&mut wants, lost);
     }
     Some(numbers::encode_wants(&wants, after, now))
+}
+
+/// Narrows wants to the messages above their floors, since the others could be delivered twice.
+///
+/// If the ledger cannot tell whether a run has arrived, its last message is still wanted, unless the run
+/// `is_known_to_peer`. That message's refusal is the gap for all.
+fn leave_out_forgotten(
+    wants: Vec<Want>,
+    ledger: &Ledger,
+    is_known_to_peer: &dyn Fn(RunId) -> bool,
+) -> Vec<Want> {
+    let mut narrowed = Vec::new();
+    for mut want in wants {
+        let Range { start, end } = want.numbers;
+        let floor = ledger.floor(want.run, start);
+        if floor > want.since {
+            let doubtful_end = if is_known_to_peer(want.run) { end } else { end.saturating_sub(1) };
+            let split = ledger.end_of_forgotten(want.run).unwrap_or(doubtful_end).max(start).min(end);
+            narrowed.push(Want { numbers: start..split, since: floor, ..want });
+            want.numbers.start = split;
+        }
+        narrowed.push(want);
+    }
+    narrowed.retain(|want| !want.numbers.is_empty());
+    narrowed
 }
 
 /// Returns the time from which on this node wants messages. Even a node that only visits the room, and wants

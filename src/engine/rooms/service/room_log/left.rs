@@ -41,6 +41,7 @@ impl RoomLog {
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         debug_assert!(self.is_drained(), "readers get a room's last batches before it is left");
         let Some(left) = self.rooms.remove(room) else { return };
+        self.review_unreadable(room);
         let mut ledger = left.order.ledger;
         if !left.has_stayed {
             self.forget(room, now);

@@ -131,6 +131,7 @@ impl RoomLog {
             outbox_from: None,
         };
         self.rooms.insert(room.clone(), Box::new(state));
+        self.review_unreadable(room);
     }
 
     /// With a disk, makes this node count as listening since it first stayed in a room. Messages that were
@@ -300,7 +301,10 @@ impl RoomLog {
                 // `latest_old`.
                 let after = if outcome.has_more { latest_old.unwrap_or(before.after) } else { before.after };
                 let checkpoint = outcome.checkpoint.unwrap_or(Checkpoint { after, ..before });
-                ledger.set_checkpoint(&ended.peer, Some(checkpoint));
+                ledger.set_checkpoint(
+                    &ended.peer,
+                    Some(Checkpoint { has_refused: before.has_refused, ..checkpoint }),
+                );
             }
             // The neighbour has compared by time only, so there is no checkpoint to continue from.
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),

@@ -4,11 +4,15 @@ use std::time::{Duration, Instant};
 
 use super::RoomLog;
 use crate::{
-    base::model::{
-        Room,
-        dating::{Steady, millis},
+    base::{
+        faults::{Kind, faults},
+        features,
+        model::{
+            Room,
+            dating::{Steady, millis},
+        },
     },
-    engine::rooms::history::ledger::unreadable::{Unreadable, UnreadableMessage},
+    engine::rooms::history::ledger::unreadable::Unreadable,
 };
 
 /// Minimum time for which an unreadable message is remembered. A neighbour repeats a retained one only in an
@@ -25,13 +29,37 @@ impl RoomLog {
         Some(&mut self.rooms.get_mut(room)?.order.ledger.unreadable)
     }
 
-    /// Records a dropped message that readers miss. Returns whether the record is new.
-    pub(crate) fn add_unreadable(&mut self, room: &Room, message: UnreadableMessage, now: Instant) -> bool {
-        let is_new = self.unreadable_mut(room).is_some_and(|unreadable| unreadable.add(message));
-        if is_new {
+    /// Calls `change` with a room's record, and commits the record if that returns `true`. Returns the same.
+    pub(crate) fn change_unreadable(
+        &mut self,
+        room: &Room,
+        now: Instant,
+        change: &dyn Fn(&mut Unreadable) -> bool,
+    ) -> bool {
+        let has_changed = self.unreadable_mut(room).is_some_and(change);
+        if has_changed {
             self.mark_ledger_changed(room, now);
+            self.review_unreadable(room);
         }
-        is_new
+        has_changed
+    }
+
+    /// Keeps a fault active while retained messages of a joined room may be unreadable, since MQTT clients cannot
+    /// get a gap.
+    pub(super) fn review_unreadable(&self, room: &Room) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        let faults = faults!(self.faults, Kind::Unavailable);
+        let subject = format!("messages of {room}");
+        if self.unreadable(room).is_some_and(Unreadable::may_have_retained) {
+            let message = format!(
+                "retained messages of '{room}' may be missing, because this node or its hub cannot read them; bring an owner online, or publish them again"
+            );
+            faults.begin(&subject, message);
+        } else {
+            faults.end(&subject);
+        }
     }
 
     /// Forgets the unreadable messages that are beyond the age limit. Any of them may be chat.
@@ -42,6 +70,7 @@ impl RoomLog {
             if let Some(unreadable) = self.unreadable_mut(&room) {
                 unreadable.expire(cutoff);
             }
+            self.review_unreadable(&room);
         }
     }
 }
