@@ -82,12 +82,13 @@ pub(super) fn accept_if_lost(
     notify_late_readers(room, &entry, shared);
     // The lost message may be a deletion, whose original is back already.
     accept_replacements(room, &envelope.header, shared, cx);
+    let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
+    shared.log.keep_for_members(room, &batch, &shared.membership, &shared.clocks);
     let record = shared.log.logged(room).and_then(|state| state.order.ledger.get(run));
     if shared.membership.moderation().denies(&author) {
         entry.data = None;
     } else if record.is_some_and(|record| place.number >= record.next_number) {
         // The message has never been in the log, since it waited for earlier ones.
-        let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
         accept_recovered(room, batch, entry.clone(), Fetch::default(), shared, cx);
     }
     // The message may be an outdated value, so it is not retained here. The neighbour has left it out of this

@@ -61,9 +61,9 @@ impl Shared {
         let author = batch.author;
         if batch.is_own() && !self.has_come_from_hub(room, &batch) {
             self.log.keep_until_delivered(room, batch.written.at, &self.membership);
-            if batch.message.as_ref().is_some_and(|message| !message.content.is_conversation()) {
-                self.log.keep_for_members(room, batch.written.at, &self.membership, &self.clocks);
-            }
+        }
+        if is_new {
+            self.log.keep_for_members(room, &batch, &self.membership, &self.clocks);
         }
         self.log.push(room, batch, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);

@@ -4,7 +4,7 @@ use std::fs;
 
 use fastrand::Rng;
 use warren_base::testing::effort;
-use warren_sim::{MqttMessage, World, serde_json::json};
+use warren_sim::{Follower, MqttMessage, World, serde_json::json};
 
 use super::{DAY, EXPIRY_ROUND, READINGS, assert_reads, connect, figure, invite, listed, send};
 use crate::{
@@ -97,6 +97,94 @@ fn every_absent_member_gets_every_reading_whatever_happens_during_its_outage() {
             }
             pass_days_at(world, &sensor);
             assert_eq!(figure(world, &sensor, "messages"), 0, "seed {seed}");
+        });
+    }
+}
+
+/// How an author loses its readings.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Loss {
+    Restore,
+    WholeHistory,
+    RestartWithoutDisk,
+}
+
+/// Lets a running sensor lose its readings, and starts it again.
+fn lose_readings(world: &mut World, sensor: &Member, loss: Loss) {
+    world.stop(sensor.machine);
+    let history = world.directory(sensor.machine).join("history");
+    if loss != Loss::RestartWithoutDisk {
+        fs::remove_dir_all(&history).expect("it is removed");
+    }
+    match loss {
+        Loss::Restore => {
+            run_command(world, sensor, &["restore", "backup", "--replace", "--history", "history"])
+        }
+        Loss::WholeHistory => {
+            fs::create_dir(&history).expect("it is created");
+            fs::write(history.join("history.db"), "").expect("it is written");
+        }
+        Loss::RestartWithoutDisk => {}
+    }
+    sensor.start(world);
+}
+
+fn wait_until_it_has(world: &mut World, member: &Member, count: usize) {
+    world.poll_until("it has all readings", |world| figure(world, member, "messages") >= count as u64);
+}
+
+/// The oracle is the list of acknowledged readings. In the end only their author is there to pass them on.
+#[test]
+fn an_absent_member_gets_the_readings_that_their_author_has_lost_and_got_back() {
+    for seed in 0..effort(2, 18) {
+        simulate(|world| {
+            let mut rng = Rng::with_seed(seed);
+            let loss = [Loss::Restore, Loss::WholeHistory, Loss::RestartWithoutDisk][seed as usize % 3];
+            let sensor_options = if loss == Loss::RestartWithoutDisk { NO_DISK } else { DISK };
+            let [twin, sensor, collector] = private_room(world, [DISK, sensor_options, DISK]);
+            let mut follower =
+                Follower::new(collector.machine, json!({"room": ROOM, "since": 0, "late": true}));
+            follower.resume(world);
+            world.run_for(seconds(10));
+            world.stop(collector.machine);
+
+            let mut texts = Vec::new();
+            for round in 0..rng.usize(1..=effort(1, 3)) {
+                // More than one exchange carries.
+                let count = if seed % 7 == 6 && round == 0 { 1100 } else { rng.usize(3..10) };
+                let backup_at = rng.usize(..3);
+                for number in 0..count {
+                    if number == backup_at && loss == Loss::Restore && (round == 0 || rng.bool()) {
+                        run_command(world, &sensor, &["backup", "--replace", "backup"]);
+                    }
+                    texts.push(format!("{:04}", texts.len()));
+                    sensor.publish(world, &texts[texts.len() - 1]);
+                    world.run_for(seconds(rng.u64(..100) / count as u64));
+                }
+                wait_until_it_has(world, &twin, texts.len());
+                world.stop(twin.machine);
+                lose_readings(world, &sensor, loss);
+                if seed % 2 == 1 || rng.u8(..4) == 0 {
+                    // The collector confirms all that the sensor has without its twin.
+                    texts.push(format!("{:04}", texts.len()));
+                    sensor.publish(world, &texts[texts.len() - 1]);
+                    collector.start(world);
+                    follower.resume(world);
+                    world.run_for(seconds(60));
+                    world.stop(collector.machine);
+                }
+                twin.start(world);
+                connect(world, &twin, &sensor);
+                wait_until_it_has(world, &sensor, texts.len());
+            }
+            world.stop(twin.machine);
+            pass_days_at(world, &sensor);
+            collector.start(world);
+            follower.resume(world);
+            world.run_until(seconds(120), |world| follower.texts(world).len() >= texts.len());
+            let mut read = follower.texts(world);
+            read.sort();
+            assert_eq!(read, texts, "seed {seed}, {loss:?}");
         });
     }
 }

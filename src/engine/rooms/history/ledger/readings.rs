@@ -24,6 +24,9 @@ pub(crate) struct Readings {
     /// Whether the user has set `--keep`, which then applies to these readings too.
     #[prost(bool, tag = "4")]
     is_age_set: bool,
+    /// When a reading last [came back](Self::add_returned).
+    #[prost(sint64, optional, tag = "5")]
+    returned_at: Option<Steady>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -77,7 +80,7 @@ impl Expiry {
 impl Readings {
     /// Creates the record of the readings that were written in a period. No member is known to have them.
     pub(crate) fn new(period: RangeInclusive<Steady>) -> Self {
-        Readings { first: period.start() - 1, last: *period.end(), recipients: Vec::new(), is_age_set: false }
+        Readings { first: period.start() - 1, last: *period.end(), ..Readings::default() }
     }
 
     /// Records a reading, which no member has yet.
@@ -91,6 +94,13 @@ impl Readings {
         }
         self.first = self.first.min(before);
         self.last = self.last.max(written_at);
+    }
+
+    /// Records a reading that this node had lost, and has got back at the time `now`. Any member may lack it, since
+    /// it was not offered in the exchanges that have begun so far.
+    pub(crate) fn add_returned(&mut self, written_at: Steady, now: Steady) {
+        self.add(written_at);
+        self.returned_at = Some(now);
     }
 
     pub(crate) fn has_recipient(&self, member: Author) -> bool {
@@ -136,7 +146,8 @@ impl Readings {
         let at = self.position_or_add(member);
         let recipient = &mut self.recipients[at];
         let before = recipient.lacks_from;
-        let mut lacks_from = evidence.offered_until.unwrap_or(before);
+        let offered_until = evidence.offered_until.filter(|began| Some(*began) > self.returned_at);
+        let mut lacks_from = offered_until.unwrap_or(before);
         match evidence.first_sent {
             Some(from) => {
                 lacks_from = lacks_from.min(from);
@@ -171,12 +182,14 @@ impl Readings {
     pub(super) fn append(&mut self, later: &Readings) {
         self.add(later.first);
         self.add(later.last);
+        self.returned_at = self.returned_at.max(later.returned_at);
     }
 
     /// Converts the times to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
         self.first += by;
         self.last += by;
+        self.returned_at = self.returned_at.map(|at| at + by);
         for recipient in &mut self.recipients {
             recipient.lacks_from += by;
             if let Some(late) = &mut recipient.late {
@@ -210,6 +223,8 @@ mod tests {
         record: Readings,
         now: Steady,
         stored: BTreeSet<Steady>,
+        /// The readings that the author has lost, and may get back.
+        lost: BTreeSet<Steady>,
         members: BTreeMap<Author, BTreeSet<Steady>>,
     }
 
@@ -218,10 +233,15 @@ mod tests {
             Expiry { now: self.now, age_limit_ms: AGE_LIMIT_MS, is_age_set: false }
         }
 
-        /// Sends a member at most `limit` readings. It asks only for young ones, unless the record widens that.
         fn exchange(&mut self, member: Author, limit: usize, is_stored: bool) {
-            let expiry = self.expiry();
-            let Some(has) = self.members.get_mut(&member) else { return };
+            if let Some(evidence) = self.offer(member, limit, is_stored) {
+                self.record.on_exchange(member, evidence, self.expiry());
+            }
+        }
+
+        /// Sends a member at most `limit` readings. It asks only for young ones, unless the record widens that.
+        fn offer(&mut self, member: Author, limit: usize, is_stored: bool) -> Option<Evidence> {
+            let has = self.members.get_mut(&member)?;
             let since = self.record.lacked_from(member).unwrap_or(Steady::MAX).min(self.now - AGE_LIMIT_MS);
             let wanted = Vec::from_iter(self.stored.range(since..).copied().filter(|at| !has.contains(at)));
             let evidence = Evidence {
@@ -231,7 +251,25 @@ mod tests {
             if is_stored {
                 has.extend(wanted.iter().take(limit));
             }
-            self.record.on_exchange(member, evidence, expiry);
+            Some(evidence)
+        }
+
+        /// Loses the readings from a time on.
+        fn lose(&mut self, from: Steady) {
+            self.lost.append(&mut self.stored.split_off(&from));
+        }
+
+        /// Gets a lost reading back in the middle of an exchange with a member.
+        fn get_back(&mut self, member: Author, rng: &mut fastrand::Rng) {
+            let Some(&reading) = rng.choice(&self.lost) else { return };
+            let evidence = self.offer(member, usize::MAX, true);
+            self.now += rng.i64(0..3);
+            self.lost.remove(&reading);
+            self.stored.insert(reading);
+            self.record.add_returned(reading, self.now);
+            if let Some(evidence) = evidence {
+                self.record.on_exchange(member, evidence, self.expiry());
+            }
         }
 
         fn remove(&mut self, member: Author) {
@@ -256,12 +294,13 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             let member_count = [1, 2, 5, 40][seed as usize % 4];
             let members = (0..member_count).map(|member| (member, BTreeSet::new())).collect();
-            let mut model = Model { record: Readings::new(0..=0), now: 0, stored: [0].into(), members };
+            let record = Readings::new(0..=0);
+            let mut model = Model { record, now: 0, stored: [0].into(), lost: BTreeSet::new(), members };
             for _ in 0..600 {
                 let pause = if rng.u8(..20) == 0 { 3 * AGE_LIMIT_MS } else { 20 };
                 model.now += rng.i64(1..pause);
                 let member = rng.u64(..member_count + 1);
-                match rng.u8(..20) {
+                match rng.u8(..25) {
                     0..5 => {
                         model.record.add(model.now);
                         model.stored.insert(model.now);
@@ -273,6 +312,8 @@ mod tests {
                         model.record =
                             Readings::decode(&model.record.encode_to_vec()[..]).expect("it decodes")
                     }
+                    18 => model.lose(model.now - rng.i64(0..AGE_LIMIT_MS)),
+                    19..23 => model.get_back(member, &mut rng),
                     _ => model.expire(),
                 }
             }

@@ -11,6 +11,7 @@ use crate::{
         limits::HISTORY_AGE,
         model::{
             Role, Room,
+            batch::Batch,
             cursor::author_of,
             dating::{Steady, millis},
         },
@@ -32,24 +33,30 @@ use crate::{
 const PAGE_VERSION: &str = "page";
 
 impl RoomLog {
-    /// Records a reading that this node has written.
+    /// Records a batch that enters the history, if it is a reading of this node. The node may have just written it,
+    /// or have got it back after a restore or another loss.
     pub(crate) fn keep_for_members(
         &mut self,
         room: &Room,
-        written_at: Steady,
+        batch: &Batch,
         membership: &Membership,
         clocks: &Clocks,
     ) {
-        if membership.private().get(room).is_none() || membership.leaf(room).is_some() {
+        let is_own_reading = batch.author == self.local
+            && batch.message.as_ref().is_some_and(|message| !message.content.is_conversation());
+        if !is_own_reading || membership.private().get(room).is_none() || membership.leaf(room).is_some() {
             return;
         }
+        let written_at = batch.written.at;
         if self.readings(room).is_none() {
             self.begin_readings(room, Some(written_at), clocks);
             self.update_recipients(room, membership, clocks);
         }
-        if let Some(readings) = self.ledger_mut(room).and_then(|ledger| ledger.undelivered.readings.as_mut())
-        {
-            readings.add(written_at);
+        let Some(ledger) = self.ledger_mut(room) else { return };
+        match &mut ledger.undelivered.readings {
+            Some(readings) if batch.is_own() => readings.add(written_at),
+            Some(readings) => readings.add_returned(written_at, clocks.steady()),
+            None => {}
         }
     }
 
@@ -70,8 +77,7 @@ impl RoomLog {
         Some(())
     }
 
-    /// Creates the record, if there is a new reading or the history has some. 0.7 has stored no record, and members
-    /// return the readings of earlier runs to a node without a disk.
+    /// Creates the record, if there is a new reading or the history has some. 0.7 has stored no record.
     fn begin_readings(&mut self, room: &Room, written_at: Option<Steady>, clocks: &Clocks) -> Option<()> {
         let local = self.local;
         let expiry = self.expiry(clocks);
