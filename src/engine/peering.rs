@@ -432,6 +432,7 @@ impl Connections {
             RoomEvent::Left(room) => self.candidates.left(&room),
             RoomEvent::Neighbour(room, peer) => {
                 self.book.on_room_member(peer);
+                self.save_if_new_member(&room, &peer, rooms);
                 self.add_candidate(&room, peer, rooms, network, now);
                 if has_surplus(rooms) {
                     self.schedule_pruning(Some(now + CONNECTION_YOUNG));
@@ -440,11 +441,25 @@ impl Connections {
             RoomEvent::Addresses(room, peer, addrs) => {
                 let addrs = addrs.into_iter().map(|addr| self.table.without_relay_name(addr));
                 self.book.learn(peer, addrs, Source::Member, now);
+                self.save_if_new_member(&room, &peer, rooms);
                 self.hurry_lease(&peer);
                 self.add_candidate(&room, peer, rooms, network, now);
             }
-            RoomEvent::Gone(room, peer) => self.candidates.gone(&room, &peer),
+            RoomEvent::Gone(room, peer) => {
+                self.candidates.gone(&room, &peer);
+                if features::PRIVATE.is_built && rooms.is_lasting_member(&room, &peer) {
+                    self.candidates.may_return(peer);
+                }
+            }
             RoomEvent::Card(..) => {}
+        }
+    }
+
+    /// Saves the first address of a permanent member at once. After a power cut or the restore of a backup, it may
+    /// be the only way back into the room.
+    fn save_if_new_member(&mut self, room: &Room, peer: &PeerId, rooms: &dyn RoomMembers) {
+        if features::PRIVATE.is_built && rooms.is_lasting_member(room, peer) {
+            self.store.write_if_unlisted(peer, &self.book);
         }
     }
 

@@ -29,6 +29,11 @@ pub(crate) trait RoomMembers {
         false
     }
 
+    /// Whether a peer is a member of a private room, and is not ephemeral.
+    fn is_lasting_member(&self, _: &Room, _: &PeerId) -> bool {
+        false
+    }
+
     /// Lists the connected members of a room.
     fn neighbours(&self, _: &Room) -> Vec<PeerId> {
         Vec::new()

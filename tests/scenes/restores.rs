@@ -1,5 +1,6 @@
 //! A restore of a member undoes nothing that the others still know.
 
+mod addresses;
 mod removals;
 mod retained;
 mod strangers;

@@ -7,7 +7,8 @@
 //! 2. peers that were reported as members of a room at least [`limits::SILENT_CANDIDATE`] ago, but from which
 //!    no message has arrived in that room: the room may be partitioned;
 //! 3. peers of the local network, to find out their rooms;
-//! 4. while a room has no neighbour, peers to which this node was connected before its restart.
+//! 4. while a room has no neighbour, peers to which this node was connected before its restart, and permanent
+//!    members that have said goodbye.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +16,12 @@ use heapless::LinearMap;
 use libp2p::PeerId;
 
 use super::limits;
-use crate::base::{
-    flat::FlatMap,
-    model::{Room, limits::ROOMS},
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Room, limits::ROOMS},
+    },
+    net::connections::limits::SAVED_PEERS,
 };
 
 /// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
@@ -57,7 +61,7 @@ pub(crate) struct Candidates {
     rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { ROOMS }>>,
     /// Peers of the local network, and until when their rooms need not be checked again.
     pub(super) lan: FlatMap<PeerId, Instant>,
-    /// Peers from the saved address book, the best first.
+    /// Peers from the saved address book and those that [may return](Self::may_return), the best first.
     pub(super) saved: Vec<PeerId>,
 }
 
@@ -101,6 +105,14 @@ impl Candidates {
         if let Some(candidates) = self.rooms.get_mut(room) {
             candidates.remove(peer);
         }
+    }
+
+    /// Adds a member that has said goodbye to the saved peers, as a restart of this node would. It may come back
+    /// without this node's address, for example from an older backup.
+    pub(crate) fn may_return(&mut self, peer: PeerId) {
+        self.saved.retain(|other| *other != peer);
+        self.saved.truncate(SAVED_PEERS - 1);
+        self.saved.insert(0, peer);
     }
 
     /// Handles a failed dial. A room with enough neighbours forgets the peer. If the peer is there after all,

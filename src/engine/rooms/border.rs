@@ -26,6 +26,10 @@ impl RoomMembers for Rooms {
         self.membership().is_private(room)
     }
 
+    fn is_lasting_member(&self, room: &Room, peer: &PeerId) -> bool {
+        self.membership().is_lasting_member(room, peer)
+    }
+
     fn neighbours(&self, room: &Room) -> Vec<PeerId> {
         self.membership().members(room).into_iter().flat_map(Members::iter_neighbours).copied().collect()
     }

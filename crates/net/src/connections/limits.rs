@@ -171,8 +171,8 @@ pub const SAVED_FILE_BYTES: u64 = 96 * 1024;
 /// Time from the first change worth saving to the first save: a node that crashes at once loses little.
 pub const SAVE_FIRST: Duration = Duration::from_secs(60);
 
-/// Minimum interval between saves, except at a clean shutdown and for a new peer that the user has named. It
-/// limits flash wear to 48 small writes a day.
+/// Minimum interval between saves, except at a clean shutdown and for a new peer that the user has named or
+/// that is a permanent member. It limits flash wear to 48 small writes a day.
 pub const SAVE_EVERY: Duration = Duration::from_secs(30 * 60);
 
 /// Number of connections above which pruning starts.

@@ -15,6 +15,8 @@ use crate::connections::limits;
 pub struct Store {
     file: StateFile,
     schedule: SaveSchedule,
+    /// The peers in the file.
+    listed: Vec<PeerId>,
 }
 
 impl Store {
@@ -29,7 +31,7 @@ impl Store {
         let peers = Self::read(&file, bytes, book, now);
         let mut schedule = SaveSchedule::default();
         schedule.note(book.generation(), now);
-        (Store { file, schedule }, peers)
+        (Store { file, schedule, listed: peers.clone() }, peers)
     }
 
     /// Fills the book like `load`, if the file was unreadable at the start and has just become readable.
@@ -80,7 +82,20 @@ impl Store {
     /// Writes the book at once. That does not put off the next regular write.
     pub fn write(&mut self, book: &Book) {
         if self.file.is_on_disk() {
-            self.file.write(file::to_text(&book.saved()).into_bytes());
+            let peers = book.saved();
+            self.listed = peers.iter().map(|saved| saved.peer).collect();
+            self.file.write(file::to_text(&peers).into_bytes());
+        }
+    }
+
+    /// Writes the book at once if that adds a peer to the file. A full file waits for the regular write, or its
+    /// peers could displace each other all the time.
+    pub fn write_if_unlisted(&mut self, peer: &PeerId, book: &Book) {
+        if self.listed.len() < limits::SAVED_PEERS
+            && !self.listed.contains(peer)
+            && book.is_worth_saving(peer)
+        {
+            self.write(book);
         }
     }
 }
