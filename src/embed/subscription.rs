@@ -124,7 +124,7 @@ impl Start {
 /// any member of the room. Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep
 /// one cursor for each subscription.
 #[derive(Clone)]
-pub struct Cursor(SavedCursor);
+pub struct Cursor(Box<SavedCursor>);
 
 impl Subscription {
     /// Waits for the next message or gap. Returns `None` once the node has left the room, or has stopped.
@@ -136,7 +136,7 @@ impl Subscription {
 
     /// Returns the position after the last message or gap that [`next`](Self::next) has returned, for [`Start::Cursor`].
     pub fn cursor(&self) -> Cursor {
-        Cursor(self.saved.clone())
+        Cursor(Box::new(self.saved.clone()))
     }
 
     pub(super) async fn new(
@@ -253,7 +253,7 @@ impl FromStr for Cursor {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        text.parse().map(Cursor).map_err(Error::invalid)
+        text.parse().map(|saved| Cursor(Box::new(saved))).map_err(Error::invalid)
     }
 }
 
