@@ -90,7 +90,7 @@ fn a_restored_hub_passes_on_only_the_commands_that_its_leaf_has_not_had() {
 
 #[test]
 fn a_leaf_gets_one_gap_and_the_commands_that_a_member_returns_after_other_messages_of_the_hub() {
-    for (starts, options) in variants([(1, REMEMBER), (0, MEMORY), (34, REMEMBER)]) {
+    for (starts, options) in variants([(34, REMEMBER), (0, MEMORY), (1, REMEMBER)]) {
         simulate(|world| {
             let [hub, member] = private_room(world, [REMEMBER; 2]);
             let site = Site::with_hub(world, hub);
@@ -125,6 +125,8 @@ fn a_leaf_gets_one_gap_and_the_commands_that_a_member_returns_after_other_messag
             let mut read = read_until(world, &at_leaf, "end");
             read.sort();
             assert_eq!(read, ["GAP", "end", "first", "of the hub", "of the member", "reading"]);
+            world.run_for(seconds(30));
+            assert_eq!(at_leaf.gaps(world).len(), 1);
             let gap = at_leaf.events(world).find(|event| event.is("gap")).expect("a gap");
             assert_eq!(gap.text("peerId"), world.peer_id(hub.machine));
         });

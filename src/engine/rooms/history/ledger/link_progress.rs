@@ -57,6 +57,9 @@ pub(crate) struct LeafLinkStates {
     /// At a hub: the run and number of the latest command of its own that it passes on.
     #[prost(message, required, tag = "9")]
     pub(crate) own_command: Source,
+    /// Whether it has published a command since its latest restore.
+    #[prost(bool, tag = "12")]
+    pub(crate) has_new_command: bool,
 }
 
 /// A moment by both clocks of this node, and by its log.
@@ -225,6 +228,7 @@ impl LeafLinkStates {
     pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
         if ![0, self.restore_run].contains(&restore_run) {
             self.restored = restored;
+            self.has_new_command = false;
         }
         let mut has_changed = false;
         for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {

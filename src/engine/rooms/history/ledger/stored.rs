@@ -212,9 +212,6 @@ impl Ledger {
             later.leaf_links.restore_run,
             later.leaf_links.restored.map(|moment| Moment { length, ..moment }),
         );
-        if later.leaf_links.own_command.run != 0 {
-            self.leaf_links.own_command = later.leaf_links.own_command;
-        }
         if let Some(prefixes) = &mut self.leaf_links.prefixes {
             prefixes.require_search(length..self.counts.length);
         }

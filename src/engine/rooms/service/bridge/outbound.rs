@@ -127,11 +127,12 @@ impl Outbound {
             return;
         }
         // The leaves get one gap for all that a restore has cost this hub of its own messages.
-        let author = author_of(&batch.author);
-        if is_own
-            && ledger.run_order.precedes(author, ledger.leaf_links.restore_run, batch.place.run)
-                == Some(false)
-        {
+        let restore_run = ledger.leaf_links.restore_run;
+        let follows_restore = || {
+            let run = batch.place.run;
+            ledger.run_order.precedes(author_of(&batch.author), restore_run, run).unwrap_or(restore_run < run)
+        };
+        if is_own && !follows_restore() {
             lost = 0;
         }
         // `is_counted` is whether the command adds to a leaf's count of unacknowledged commands.
@@ -486,22 +487,25 @@ fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64, is_own: 
     let SequenceNumber { run, number } = batch.place;
     // The order of messages without a number is not promised.
     let mut is_late = appended.is_late && run != 0;
-    // A restored hub signs its leaves' readings before the members return its commands. Only a later command counts.
-    if is_own && ledger.leaf_links.restored.is_some() {
+    if is_own && let Some(restored) = ledger.leaf_links.restored {
+        // A restored hub signs its leaves' readings before the members return its commands, and its runs from before
+        // the restore can seem later than the present one. So only the order of its commands counts.
         let latest = ledger.leaf_links.own_command;
-        let follows_latest = if latest.run == run {
-            latest.number < number
+        let precedes_latest = if latest.run == run {
+            number < latest.number
         } else {
-            !ledger
+            ledger
                 .run_order
                 .may_precede(author_of(&batch.author), run, latest.run)
                 .unwrap_or(run < latest.run)
         };
-        is_late &= !follows_latest;
+        let precedes_new = ledger.leaf_links.has_new_command && batch.written.at <= restored.steady;
+        is_late = !batch.is_own() && (precedes_new || (is_late && precedes_latest));
     }
     let Ledger { leaf_links, undelivered, .. } = ledger;
     if is_own && !is_late {
         leaf_links.own_command = Source { run, number, skipped: 0 };
+        leaf_links.has_new_command |= batch.is_own();
     }
     if is_late {
         let end = offset + u64::from(batch.messages);
