@@ -47,7 +47,7 @@ pub(crate) struct Batch {
     pub(crate) crossings: Vec<Crossing>,
 }
 
-/// What a cursor needs to know of a message that has crossed between a hub and a leaf.
+/// What readers need to know of a message that has crossed between a hub and a leaf.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crossing {
     /// The message's index in its envelope, whose repeats may be hidden.
@@ -55,6 +55,8 @@ pub(crate) struct Crossing {
     /// The message's source, with the numbers before it that the same epoch has brought to this node. `None` if
     /// the message has no number.
     pub(crate) source: Option<SourceRange>,
+    /// Whether the message has just arrived, and another epoch has already brought a later one of its run.
+    pub(crate) is_overtaken: bool,
 }
 
 /// How a retained message ranks against the others of its subject at the time when a reader gets it. As in

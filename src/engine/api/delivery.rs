@@ -16,8 +16,8 @@ use crate::base::{
     features,
     model::{
         Message, Room, Timestamp,
-        batch::{Appended, Batch},
-        cursor::{Author, Position, SourceRange, Step},
+        batch::{Appended, Batch, Crossing, Origin},
+        cursor::{Author, Position, Step},
     },
 };
 
@@ -57,7 +57,7 @@ pub(super) struct MessageEvent {
     pub(super) messages: u32,
     /// How many messages of the batch follow.
     pub(super) messages_after: u32,
-    pub(super) source: Option<SourceRange>,
+    pub(super) crossing: Option<Crossing>,
 }
 
 impl<'a> Delivery<'a> {
@@ -78,7 +78,7 @@ impl<'a> Delivery<'a> {
     /// Returns the event for the whole batch, or `None` if the batch has no message to show.
     pub(super) fn event(&mut self) -> Option<Arc<Event>> {
         let message = self.message()?;
-        let origin = self.batch().origin;
+        let origin = origin_of(self.batch(), 0);
         Some(self.cache.event.get_or_insert_with(|| Arc::new(event_of(message, origin))).clone())
     }
 
@@ -105,15 +105,14 @@ impl<'a> Delivery<'a> {
                 };
                 messages_after -= messages;
                 events.push(MessageEvent {
-                    event: Arc::new(event_of(single, batch.origin)),
+                    event: Arc::new(event_of(single, origin_of(batch, events.len()))),
                     messages,
                     messages_after,
-                    source: crossing.and_then(|crossing| crossing.source),
+                    crossing,
                 });
             });
         } else if let Some(event) = self.event() {
-            let source = batch.crossing(0).and_then(|crossing| crossing.source);
-            events.push(MessageEvent { event, messages: 1, messages_after: 0, source });
+            events.push(MessageEvent { event, messages: 1, messages_after: 0, crossing: batch.crossing(0) });
         }
         events
     }
@@ -138,7 +137,7 @@ impl<'a> Delivery<'a> {
         if !queue.wants(self.batch()) {
             return;
         }
-        if !queue.wants_batches {
+        if !queue.wants_batches || self.batch().crossings.iter().any(|crossing| crossing.is_overtaken) {
             for message in self.message_events().iter() {
                 queue.push(&message.event);
             }
@@ -177,6 +176,15 @@ impl<'a> Delivery<'a> {
             audience,
         };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
+    }
+}
+
+/// Returns the origin under which readers get the message at `index` of a batch.
+fn origin_of(batch: &Batch, index: usize) -> Origin {
+    if batch.crossing(index).is_some_and(|crossing| crossing.is_overtaken) {
+        Origin::Earlier
+    } else {
+        batch.origin
     }
 }
 

@@ -725,7 +725,8 @@ impl Feed {
         self.enter_run(end.before(batch.messages));
         if queue.is_broker() {
             let overtaken = self.find_overtaken(delivery, end, is_late);
-            delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), overtaken, queue);
+            let step = self.cursor.step_to(end, is_late || !overtaken.is_empty());
+            delivery.push_envelope(Some(step), overtaken, queue);
         } else if !self.is_withheld_as_outdated(delivery) {
             self.queue_unread_messages(delivery, &MessageInfo { end, ..info }, is_late, queue);
         }
@@ -776,7 +777,8 @@ impl Feed {
         queue: &mut Queue,
     ) {
         let is_accepted = self.filter().is_none_or(|filter| filter.accepts(&message.event));
-        let source = if features::LEAVES.is_built { message.source } else { None };
+        let crossing = if features::LEAVES.is_built { message.crossing } else { None };
+        let source = crossing.and_then(|crossing| crossing.source);
         let is_repeat = source.is_some_and(|source| self.cursor.sources.has_copy_of(source));
         if is_accepted && !is_repeat {
             if let Some(source) = source {
@@ -836,7 +838,9 @@ impl Feed {
         if overtaking.is_full() {
             **overtaking = Overtaking::new(&self.cursor);
         }
-        overtaking.record(data.values().map(|value| value.subject), end, is_late, delivery.may_precede)
+        let source_at = |index| delivery.batch().crossing(index)?.source;
+        let messages = data.values().enumerate().map(|(index, value)| (value.subject, source_at(index)));
+        overtaking.record(messages, end, is_late, delivery.may_precede)
     }
 
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must

@@ -7,11 +7,11 @@ use crate::base::{
     flat::FlatMap,
     model::{
         Timestamp,
-        cursor::{Author, Cursor, Position, SequenceNumber},
+        cursor::{Author, Cursor, Position, SequenceNumber, SourceRange},
     },
 };
 
-/// Maximum number of pairs of author and subject, at 24 bytes each. Several large Zigbee networks have fewer. Beyond
+/// Maximum number of pairs of author and subject, at 40 bytes each. Several large Zigbee networks have fewer. Beyond
 /// that, the record begins anew.
 const MAX_PAIRS: usize = 8192;
 
@@ -23,7 +23,13 @@ pub(super) struct Overtaking {
     /// What the reader had got when this record began. Each of those messages may have had any subject.
     unrecorded: Cursor,
     /// By the hash of author and subject.
-    latest: FlatMap<u64, SequenceNumber>,
+    latest: FlatMap<u64, Latest>,
+}
+
+struct Latest {
+    end: SequenceNumber,
+    /// For a leaf's reading, its run and number at the leaf. A restored hub signs earlier readings under later numbers.
+    source: SequenceNumber,
 }
 
 impl Overtaking {
@@ -34,21 +40,28 @@ impl Overtaking {
     /// Records the messages of an envelope that ends at `end`, and returns the indices of those that may be overtaken.
     pub(super) fn record<'a>(
         &mut self,
-        subjects: impl Iterator<Item = &'a str>,
+        messages: impl Iterator<Item = (&'a str, Option<SourceRange>)>,
         end: Position,
         is_late: bool,
         may_precede: MayPrecede<'_>,
     ) -> Vec<usize> {
         let has_unrecorded_successor = is_late && self.has_unrecorded_successor(end, may_precede);
         let mut overtaken = Vec::new();
-        for (index, subject) in subjects.enumerate() {
+        for (index, (subject, source)) in messages.enumerate() {
             let mut hasher = DefaultHasher::new();
             (end.author, subject).hash(&mut hasher);
-            let latest = self.latest.get_or_insert(hasher.finish(), end.next);
-            if has_unrecorded_successor || (is_late && is_after(*latest, end, may_precede)) {
+            let source = source
+                .map(|source| SequenceNumber { run: source.run, number: source.last })
+                .unwrap_or_default();
+            let latest = self.latest.get_or_insert(hasher.finish(), Latest { end: end.next, source });
+            let is_earlier_at_leaf = latest.source.run == source.run && latest.source.number > source.number;
+            if has_unrecorded_successor
+                || is_earlier_at_leaf
+                || (is_late && is_after(latest.end, end, may_precede))
+            {
                 overtaken.push(index);
             } else {
-                *latest = end.next;
+                *latest = Latest { end: end.next, source };
             }
         }
         overtaken
@@ -116,7 +129,7 @@ mod tests {
                 let expected = messages[..at].iter().filter(is_later).any(|other| other.2 == subject)
                     || messages[..at.min(restart)].iter().any(|other| is_later(&other)) && at >= restart;
                 let end = Position::new(author, Timestamp::from_ms(1), place(index));
-                let overtaken = overtaking.record([subject].into_iter(), end, is_late, may_precede);
+                let overtaken = overtaking.record([(subject, None)].into_iter(), end, is_late, may_precede);
                 assert_eq!(overtaken == [0], expected, "seed {seed}, message {at}");
                 if cursor.position(author, end.next.run).is_none_or(|read| read.next.number < end.next.number)
                 {

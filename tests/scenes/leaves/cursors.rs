@@ -142,7 +142,8 @@ fn a_cursor_file_survives_a_restore_and_its_reader_ends_on_the_latest_retained_m
 fn a_reading_that_returns_after_its_gap_is_marked_as_unordered() {
     simulate(|world| {
         let forgetful = &["--remember", "--keep", "1m"][..];
-        let [hub, present, absent] = private_room(world, [forgetful, forgetful, REMEMBER]);
+        let broker = &["--remember", "--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM][..];
+        let [hub, present, absent] = private_room(world, [forgetful, forgetful, broker]);
         let site = Site::with_hub(world, hub);
         let leaf = site.leaf(world, "buoy", REMEMBER);
         let mut follower = absent.follow(world);
@@ -154,8 +155,11 @@ fn a_reading_that_returns_after_its_gap_is_marked_as_unordered() {
         world.idle(seconds(3600));
         world.stop(present.machine);
 
-        send(world, &leaf, "buoy/t", "later");
         absent.start(world);
+        let client = world.mqtt_connect(absent.machine, "collector", true).expect("connected");
+        world.mqtt_subscribe(client, "buoy/t");
+        world.run_for(seconds(30));
+        send(world, &leaf, "buoy/t", "later");
         follower.resume(world);
         assert_eq!(read_until(world, &follower, "later"), ["GAP", "later"]);
         restore(world, &site.hub);
@@ -164,5 +168,12 @@ fn a_reading_that_returns_after_its_gap_is_marked_as_unordered() {
         let readings = follower.events(world).filter(|event| !event.is("gap"));
         let read = Vec::from_iter(readings.map(|event| (event.text("text"), event.flag("unordered"))));
         assert_eq!(read, [("later", false), ("expired", true), ("new", false)]);
+        world.run_for(seconds(2));
+        let printed = world.node_events(absent.machine).iter().filter(|event| event.is("data"));
+        let printed = Vec::from_iter(printed.map(|event| (event.text("text"), event.flag("history"))));
+        assert_eq!(printed, [("later", false), ("expired", true), ("new", false)]);
+        let by_mqtt =
+            Vec::from_iter(world.mqtt_messages(client).iter().map(|(_, message)| &*message.payload));
+        assert_eq!(by_mqtt, ["later", "new"]);
     });
 }

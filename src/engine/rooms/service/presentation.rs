@@ -83,6 +83,9 @@ pub(super) fn present_new(room: &Room, batch: &mut Batch, shared: &Shared) {
         batch.message = None;
     }
     present(room, batch, shared);
+    if features::LEAVES.is_built {
+        repeats::mark_overtaken(room, batch, shared);
+    }
 }
 
 /// Whether this hub has published a message for its leaves, and all of those leaves are muted.

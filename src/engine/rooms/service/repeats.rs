@@ -56,7 +56,8 @@ pub(super) fn identify(room: &Room, batch: &mut Batch, shared: &Shared) -> Optio
     for (index, source) in (0..).zip(&sources) {
         let first = known.first_number(*source, epoch);
         let range = SourceRange { run: source.run, epoch, first, last: source.number };
-        batch.crossings.push(Crossing { index, source: (source.run != 0).then_some(range) });
+        let source = (source.run != 0).then_some(range);
+        batch.crossings.push(Crossing { index, source, is_overtaken: false });
     }
     let message = batch.message.as_mut()?;
     // Edits and large payloads refer to the ID of the envelope.
@@ -70,6 +71,16 @@ pub(super) fn identify(room: &Room, batch: &mut Batch, shared: &Shared) -> Optio
     message.id = *ids.first()?;
     message.ids = Some(ids.into());
     Some(())
+}
+
+/// Marks the crossings of a batch that has just arrived if their messages fill an earlier gap.
+pub(super) fn mark_overtaken(room: &Room, batch: &mut Batch, shared: &Shared) {
+    for crossing in &mut batch.crossings {
+        if let Some((range, links)) = crossing.source.zip(shared.log.leaf_links(room)) {
+            let source = Source { run: range.run, number: range.last, skipped: 0 };
+            crossing.is_overtaken = links.sources.has_overtaken(source, range.epoch);
+        }
+    }
 }
 
 /// Removes from a batch the messages that another envelope has brought before. The batch keeps its numbers.

@@ -57,6 +57,12 @@ impl Sources {
         }
     }
 
+    /// Whether another epoch than that of a message has brought a later message of its run.
+    pub(crate) fn has_overtaken(&self, source: Source, epoch: Epoch) -> bool {
+        let later = self.ranges[self.index_after(source)..].iter();
+        later.take_while(|range| range.run == source.run).any(|range| range.epoch != epoch)
+    }
+
     /// Returns the greatest number below that of a new message that has arrived in the same run.
     pub(crate) fn number_before(&self, source: Source) -> Option<u32> {
         Some(self.range_up_to(source)?.last)
