@@ -169,6 +169,18 @@ impl SendState {
         self.unsent.pop_front()
     }
 
+    /// Records that the far end needs nothing more from the part of the log that has been read.
+    fn on_all_acknowledged(&mut self, far_end: &FarEnd, bridge: &mut Bridge<'_>) {
+        bridge.record_stored_up_to(far_end, self.offset);
+        if self.setting_search_range.take_if(|offsets| offsets.is_empty()).is_some()
+            && let Some(progress) = bridge.link_progress(far_end)
+        {
+            progress.is_renamed = false;
+            progress.lacks_own_values = false;
+            progress.hub_epoch = self.hub_epoch;
+        }
+    }
+
     /// Returns whether to send a probe now. A probe waits for a pending commit, since its answer needs a
     /// commit of its own.
     fn begin_probe(&mut self) -> bool {
@@ -496,16 +508,7 @@ impl Link {
         let read = self.fill_frame(&mut frame, bridge);
         let Link { far_end, sending, receiving, .. } = self;
         if sending.in_flight.is_empty() && sending.unsent.is_empty() {
-            // Nothing is outstanding, so the far end needs nothing from the part of the log that has been
-            // read.
-            bridge.record_stored_up_to(far_end, sending.offset);
-            if sending.setting_search_range.take_if(|offsets| offsets.is_empty()).is_some()
-                && let Some(progress) = bridge.link_progress(far_end)
-            {
-                progress.is_renamed = false;
-                progress.lacks_own_values = false;
-                progress.hub_epoch = sending.hub_epoch;
-            }
+            sending.on_all_acknowledged(far_end, bridge);
         }
         if let Some((run, length)) = sending.restore
             && bridge.link_progress(far_end).is_some_and(|progress| progress.acknowledged_offset >= length)

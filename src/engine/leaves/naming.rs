@@ -12,10 +12,6 @@ use crate::base::model::{Room, cursor::Author, invitation::terms::InvitationId, 
 /// Bytes of the tag with which a proof begins. A forger can only guess, with one call for each try.
 const TAG_BYTES: usize = 16;
 
-/// Maximum number of replaced leaves in a proof, which has to fit into a greeting. A restored hub makes any
-/// further one wait for approval.
-pub(super) const MAX_REPLACED: usize = 32;
-
 /// What a hub's user has decided about one leaf.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Naming {

@@ -20,7 +20,7 @@ use std::{collections::VecDeque, fmt::Write, path::Path};
 
 use libp2p::PeerId;
 
-use super::{limits, naming::MAX_REPLACED, wire::Greeting};
+use super::{limits, wire::Greeting};
 use crate::engine::api::roster::LeafState;
 use crate::{
     base::{
@@ -59,6 +59,10 @@ const REGISTRY_BYTES: u64 = 256 * (MAX_LEAF_RECORDS + FORMER_NAMES + limits::INV
 /// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and
 /// returns with its next call.
 const MAX_APPLICANTS: usize = 64;
+
+/// Maximum number of replaced leaves in the proof of a name, which has to fit into a greeting. A restored hub makes
+/// any further one wait for approval.
+const MAX_REPLACED: usize = 32;
 
 const HEADER: &str = "warren leaves 1";
 

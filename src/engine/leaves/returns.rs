@@ -1,6 +1,6 @@
 //! Gets the large payloads of forgotten settings back from the leaves of a restored hub. It does no I/O.
 //!
-//! A leaf returns such a setting without its payload, as an *offer*. The hub asks for the payload only if it has
+//! A leaf returns such a setting without its payload, as an [`Offer`]. The hub asks for the payload only if it has
 //! vouched for the setting and lacks it. It asks one leaf at a time, so that a fleet uploads each payload once.
 
 use std::{collections::VecDeque, time::Instant};
@@ -24,6 +24,7 @@ pub(super) struct Returns {
     offers: VecDeque<Offer>,
 }
 
+/// A setting that a leaf has returned without its large payload.
 struct Offer {
     leaf: PeerId,
     /// The number of the link. A leaf repeats its offers on the next one.

@@ -1,7 +1,7 @@
 //! Tracks the messages from across a leaf's link that a cursor has passed, by their run and number at the
 //! original author.
 //!
-//! A restored hub signs a leaf's readings again, in a new *epoch*, and a position does not recognise those
+//! A restored hub signs a leaf's readings again, in a new epoch, and a position does not recognise those
 //! copies. A node hides the second copy, but only if it still knows of the first. So the cursor takes along the
 //! part of the node's record that the reader has passed.
 
@@ -86,7 +86,8 @@ impl fmt::Display for SourceRange {
     }
 }
 
-#[cfg(all(test, feature = "history", feature = "pairing"))]
+#[cfg(all(feature = "history", feature = "pairing"))]
+#[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
