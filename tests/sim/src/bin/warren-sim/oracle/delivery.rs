@@ -298,7 +298,11 @@ impl<'a> Oracle<'a> {
         let is_gone =
             record.plan.devices[id.author].role == Role::Ephemeral && device.runs[message.run].end.is_some();
         let is_followed = self.deliveries[reader].iter().any(|later| {
-            later.id.author == id.author && later.id > id && record.message(later.id).run == message.run
+            later.id.author == id.author
+                && later.id > id
+                && record.message(later.id).run == message.run
+                // A restored hub publishes a setting that its leaves return as a message of its own.
+                && Some(later.event.text("peerId")) == self.publishing_peer(id, reader)
         });
         is_followed || (!is_gone && self.is_in_room(id.author))
     }
