@@ -18,9 +18,12 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(1);
 /// The lowest rate that gets receipts: 24 kbit/s. Less fills no link, and the receipts would cost too much.
 const RECEIPT_BYTES_PER_MS: usize = 3;
 
-/// A shared list of a node's connections, each with its peer, and its ID once the swarm has given it one.
+/// A shared list of a node's connections.
 #[derive(Clone, Default)]
-pub struct Arrivals(Arc<Mutex<Vec<(PeerId, Option<ConnectionId>, Inflow)>>>);
+pub struct Arrivals(Arc<Mutex<Vec<Connection>>>);
+
+/// A connection's peer, its ID once the swarm has given it one, and what it has received.
+type Connection = (PeerId, Option<ConnectionId>, Inflow);
 
 /// A shared record of what one connection has received. The bytes are counted before Noise decrypts them, since
 /// one of its messages can take seconds.
