@@ -23,6 +23,8 @@ enum Variant {
     All,
     /// The client is away with a full queue, so that it gets the messages from the history.
     Backlog,
+    /// The broker restarts between the gap and the late messages.
+    Restart,
 }
 
 fn numbers(world: &World, client: MqttId) -> Vec<usize> {
@@ -64,10 +66,17 @@ fn play(world: &mut World, seed: u64, variant: Variant) {
     let envelopes = stored_envelopes(world, author.machine);
     assert!(ends[1] - ends[0] < LATE.len());
     world.kill(author.machine);
+    let mut received = Vec::new();
     for offered in [[&envelopes[..ends[0]], &envelopes[ends[1]..]].concat(), envelopes] {
         courier.arrive(world, &broker, &offered);
         world.run_for(seconds(60));
         courier.leave(world);
+        if variant == Variant::Restart && received.is_empty() {
+            received = numbers(world, session);
+            world.cut_power(broker.machine);
+            broker.start(world);
+            session = connect(world, broker.machine, "session", true);
+        }
     }
     if variant == Variant::Backlog {
         session = connect(world, broker.machine, "session", true);
@@ -78,14 +87,15 @@ fn play(world: &mut World, seed: u64, variant: Variant) {
     let is_overtaken = |number: &usize| topics[LATE.end..].contains(&topics[*number]);
     assert!(LATE.into_iter().any(|number| is_overtaken(&number)), "seed {seed} tests nothing");
     expected.extend(LATE.filter(|number| variant == Variant::All || !is_overtaken(number)));
-    assert_eq!(numbers(world, session), expected, "seed {seed}: {topics:?}");
+    received.extend(numbers(world, session));
+    assert_eq!(received, expected, "seed {seed}: {topics:?}");
     assert!(numbers(world, passing).iter().all(|number| !LATE.contains(number)));
 }
 
 #[test]
 fn a_session_gets_the_late_messages_that_keep_the_order_of_their_topics() {
     for seed in 0..effort(1, 4) {
-        for variant in variants([Variant::Default, Variant::Backlog, Variant::All]) {
+        for variant in variants([Variant::Restart, Variant::Default, Variant::Backlog, Variant::All]) {
             simulate(|world| play(world, seed, variant));
         }
     }

@@ -19,6 +19,7 @@
 //! A position whose `time` is the default was set without reading a message: see [`Feed::leave_out`].
 
 mod ahead;
+mod overtaken;
 
 use std::{ops::Range, sync::Arc};
 
@@ -482,7 +483,12 @@ impl Feed {
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
         }
-        if self.bookmark.is_none() && queue.has_space_for(batch) {
+        let searches = false;
+        if self.bookmark.is_none()
+            && queue.has_space_for(batch)
+            && (!queue.is_broker()
+                || self.unsearched_successors(info.end, searches, delivery.may_precede).is_empty())
+        {
             return self.queue_batch(delivery, queue);
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
@@ -826,21 +832,6 @@ impl Feed {
             }
         }
         self.cursor.skipped.remove(end, batch.messages);
-    }
-
-    /// Records a batch that ends at `end` for the MQTT server, and returns the indices of its overtaken messages.
-    fn find_overtaken(&mut self, delivery: &Delivery<'_>, end: Position, is_late: bool) -> Vec<usize> {
-        let data = delivery.batch().message.as_ref().and_then(|message| message.content.data());
-        let Some((data, follower)) = data.zip(self.follower.as_mut()) else { return Vec::new() };
-        let overtaking = follower
-            .overtaking
-            .get_or_insert_with(|| Box::new(Overtaking::new(&follower.start_point.cursor)));
-        if overtaking.is_full() {
-            **overtaking = Overtaking::new(&self.cursor);
-        }
-        let source_at = |index| delivery.batch().crossing(index)?.source;
-        let messages = data.values().enumerate().map(|(index, value)| (value.subject, source_at(index)));
-        overtaking.record(messages, end, is_late, delivery.may_precede)
     }
 
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must

@@ -1,7 +1,10 @@
 //! Finds out which late messages are *overtaken*: the MQTT server has already got a later message with the same author
 //! and subject. MQTT cannot mark a message as late, so a client would take such a one for the latest.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    ops::Range,
+};
 
 use crate::base::{
     flat::FlatMap,
@@ -16,16 +19,27 @@ use crate::base::{
 const MAX_PAIRS: usize = 8192;
 
 /// Tells whether an author may have begun one run before another, or `None` if either is forgotten.
-type MayPrecede<'a> = &'a dyn Fn(Author, u64, u64) -> Option<bool>;
+pub(crate) type MayPrecede<'a> = &'a dyn Fn(Author, u64, u64) -> Option<bool>;
 
 /// The latest message that a reader has got of each author and subject.
 pub(super) struct Overtaking {
-    /// What the reader had got when this record began. Each of those messages may have had any subject.
-    unrecorded: Cursor,
+    /// What the reader had got when this record began.
+    beginning: Cursor,
+    /// For the authors of late messages: the part of that which may have had any subject, since the history has not
+    /// shown it yet.
+    unrecorded: FlatMap<Author, Vec<Unrecorded>>,
     /// By the hash of author and subject.
     latest: FlatMap<u64, Latest>,
 }
 
+/// Consecutive messages of one run.
+struct Unrecorded {
+    run: u64,
+    numbers: Range<u32>,
+    is_searched: bool,
+}
+
+#[derive(Clone, Copy)]
 struct Latest {
     end: SequenceNumber,
     /// For a leaf's reading, its run and number at the leaf. A restored hub signs earlier readings under later numbers.
@@ -34,7 +48,7 @@ struct Latest {
 
 impl Overtaking {
     pub(super) fn new(cursor: &Cursor) -> Self {
-        Overtaking { unrecorded: cursor.clone(), latest: FlatMap::default() }
+        Overtaking { beginning: cursor.clone(), unrecorded: FlatMap::default(), latest: FlatMap::default() }
     }
 
     /// Records the messages of an envelope that ends at `end`, and returns the indices of those that may be overtaken.
@@ -48,39 +62,112 @@ impl Overtaking {
         let has_unrecorded_successor = is_late && self.has_unrecorded_successor(end, may_precede);
         let mut overtaken = Vec::new();
         for (index, (subject, source)) in messages.enumerate() {
-            let mut hasher = DefaultHasher::new();
-            (end.author, subject).hash(&mut hasher);
-            let source = source
-                .map(|source| SequenceNumber { run: source.run, number: source.last })
-                .unwrap_or_default();
-            let latest = self.latest.get_or_insert(hasher.finish(), Latest { end: end.next, source });
-            let is_earlier_at_leaf = latest.source.run == source.run && latest.source.number > source.number;
+            let (latest, new) = self.latest_of(end, subject, source);
+            let is_earlier_at_leaf =
+                latest.source.run == new.source.run && latest.source.number > new.source.number;
             if has_unrecorded_successor
                 || is_earlier_at_leaf
                 || (is_late && is_after(latest.end, end, may_precede))
             {
                 overtaken.push(index);
             } else {
-                *latest = Latest { end: end.next, source };
+                *latest = new;
             }
         }
         overtaken
     }
 
-    /// Whether the reader had got a message after `end` before this record began.
-    fn has_unrecorded_successor(&self, mut end: Position, may_precede: MayPrecede<'_>) -> bool {
-        // The reader has not got the rest of a range that it has skipped.
-        if let Some(range) = self.unrecorded.skipped.find(end) {
-            end.next.number = range.numbers.end;
+    /// Returns the messages after `end` whose subjects are unknown, and that the history has not been searched for.
+    /// They count as searched for from now on, if the caller `searches`.
+    pub(super) fn unsearched_successors(
+        &mut self,
+        end: Position,
+        searches: bool,
+        may_precede: MayPrecede<'_>,
+    ) -> Vec<(u64, Range<u32>)> {
+        let mut successors = Vec::new();
+        for stretch in self.unrecorded_of(end.author) {
+            if !stretch.is_searched && stretch.follows(end, may_precede) {
+                stretch.is_searched = searches;
+                successors.push((stretch.run, stretch.numbers.clone()));
+            }
         }
-        let has_messages = |read: &&Position| read.next.number > 0 && read.time > Timestamp::default();
-        let mut positions = self.unrecorded.of_author(end.author).filter(has_messages);
-        let may_lack_author = self.unrecorded.has_forgotten && self.unrecorded.latest(end.author).is_none();
-        may_lack_author || positions.any(|read| is_after(read.next, end, may_precede))
+        successors
+    }
+
+    /// Records an envelope that such a search has found. `has_more` is whether the search was cut short.
+    pub(super) fn record_found<'a>(
+        &mut self,
+        messages: impl Iterator<Item = (&'a str, Option<SourceRange>)>,
+        end: Position,
+        (first_number, has_more): (u32, bool),
+        may_precede: MayPrecede<'_>,
+    ) {
+        let stretches = self.unrecorded_of(end.author);
+        let is_continued = |stretch: &&mut Unrecorded| {
+            stretch.run == end.next.run && (first_number..end.next.number).contains(&stretch.numbers.start)
+        };
+        let Some(stretch) = stretches.iter_mut().find(is_continued) else { return };
+        stretch.numbers.start = end.next.number;
+        for stretch in stretches {
+            stretch.is_searched &= !has_more;
+        }
+        for (subject, source) in messages {
+            let (latest, found) = self.latest_of(end, subject, source);
+            if !is_after(latest.end, end, may_precede) {
+                *latest = found;
+            }
+        }
+    }
+
+    /// Returns the entry for the author and subject of a message, and what it is if that message is the latest.
+    fn latest_of(
+        &mut self,
+        end: Position,
+        subject: &str,
+        source: Option<SourceRange>,
+    ) -> (&mut Latest, Latest) {
+        let mut hasher = DefaultHasher::new();
+        (end.author, subject).hash(&mut hasher);
+        let source = source.map(|source| SequenceNumber { run: source.run, number: source.last });
+        let new = Latest { end: end.next, source: source.unwrap_or_default() };
+        (self.latest.get_or_insert(hasher.finish(), new), new)
+    }
+
+    /// Whether the reader had got a message after `end` whose subject is unknown.
+    fn has_unrecorded_successor(&mut self, end: Position, may_precede: MayPrecede<'_>) -> bool {
+        let may_lack_author = self.beginning.has_forgotten && self.beginning.latest(end.author).is_none();
+        may_lack_author
+            || self.unrecorded_of(end.author).iter().any(|stretch| stretch.follows(end, may_precede))
+    }
+
+    fn unrecorded_of(&mut self, author: Author) -> &mut Vec<Unrecorded> {
+        let mut stretches = Vec::new();
+        let has_messages = |read: &&Position| read.time > Timestamp::default();
+        for read in self.beginning.of_author(author).filter(has_messages) {
+            let SequenceNumber { run, number: mut end } = read.next;
+            // The reader has not got what it has skipped.
+            while end > 0 {
+                let gaps = self.beginning.skipped.gaps().filter(|gap| (gap.author, gap.run) == (author, run));
+                let earlier = gaps.map(|gap| &gap.numbers).filter(|gap| gap.start < end);
+                let gap = earlier.max_by_key(|gap| gap.start).map_or(0..0, Range::clone);
+                stretches.push(Unrecorded { run, numbers: gap.end..end, is_searched: false });
+                end = gap.start;
+            }
+        }
+        self.unrecorded.get_or_insert(author, stretches)
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.latest.len() >= MAX_PAIRS
+        self.latest.len() + self.unrecorded.len() >= MAX_PAIRS
+    }
+}
+
+impl Unrecorded {
+    /// Whether one of the messages may have been written after the message before `end`.
+    fn follows(&self, end: Position, may_precede: MayPrecede<'_>) -> bool {
+        let own_end = SequenceNumber { run: self.run, number: self.numbers.end };
+        !self.numbers.is_empty() && is_after(own_end, end, may_precede)
     }
 }
 

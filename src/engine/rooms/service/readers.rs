@@ -10,6 +10,7 @@ mod held;
 mod log_pages;
 mod pages;
 mod retained;
+mod successors;
 
 use std::time::Instant;
 

@@ -17,6 +17,7 @@ use std::{
 use super::{
     Readers,
     retained::{Walked, give_retained},
+    successors,
 };
 use crate::{
     base::{
@@ -82,6 +83,8 @@ enum Kind {
     Detour,
     /// Messages before the bookmark that were a gap for the reader, and that the disk has since got back.
     Repaired,
+    /// Messages that the MQTT server has had, and whose subjects decide on the late message at its bookmark.
+    Successors,
     /// [Shed](Entry::shed_bytes) retained values, with their envelopes.
     Values,
 }
@@ -242,6 +245,10 @@ impl Readers {
             },
         };
         let Next::Page(page) = next else { return next };
+        if features::MQTT.is_built && page.kind == Kind::Successors {
+            successors::record(feed, &page.entries, page.has_more, &state.order.ledger, shared);
+            return Next::Later;
+        }
         read_page(feed, queue, page, &state.order, shared)
     }
 
@@ -342,6 +349,11 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             if awaits_earlier(feed, &batch, shared) {
                 feed.is_paused = true;
                 return Next::Page(page);
+            }
+            if queue.is_broker()
+                && let Some(query) = successors::query(feed, message.end, &order.ledger)
+            {
+                return Next::Query(query, Page { kind: Kind::Successors, ..Page::new(feed, 0) });
             }
             present(room, &mut batch, shared);
             let is_late = !is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
