@@ -44,7 +44,7 @@ fn listed(world: &mut World, member: &Member) -> Vec<String> {
 /// Returns a figure of a node's history, such as `messages` or `queued`.
 fn figure(world: &mut World, member: &Member, field: &str) -> u64 {
     let status = world.ok(member.machine, json!({"cmd": "status"}));
-    let history = status.list("histories").iter().find(|history| history["room"] == ROOM);
+    let history = status.list("histories").iter().find(|history| history["room"] != "lobby");
     history.and_then(|history| history[field].as_u64()).unwrap_or(0)
 }
 
