@@ -2,7 +2,7 @@
 //!
 //! A ping waits behind the data that fills a slow link, so a connection is alive for as long as bytes keep
 //! arriving. That must also hold at the end that sends the data. So an end that receives much and has nothing to
-//! say sends a *receipt* each second, which is a ping of yamux. QUIC has its acknowledgements for that.
+//! say sends a ping of yamux each second, as a receipt. QUIC has its acknowledgements for that.
 
 use std::{
     sync::Arc,

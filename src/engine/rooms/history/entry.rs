@@ -45,7 +45,7 @@ pub(crate) struct Entry {
     pub data: Option<Arc<[u8]>>,
     /// The length of the envelope of a shed retained value, and otherwise 0. Only the disk has such an
     /// envelope, so `data` is `None`.
-    pub(crate) shed_bytes: u32,
+    pub(crate) shed_bytes: u16,
     /// The run and number of the first message. The run is 0 if the author does not number its messages, or
     /// if this node cannot read the message.
     pub(crate) place: SequenceNumber,

@@ -53,7 +53,7 @@ impl View<'_, '_> {
             if let Some(mut entry) = self.entry(room, row) {
                 if !allowance.has_all_envelopes && !entry.is_large {
                     // The size is NULL if the author is denied.
-                    entry.shed_bytes = value_of::<u16>(row, Column::Size as usize).map_or(0, u32::from);
+                    entry.shed_bytes = value_of::<u16>(row, Column::Size as usize).unwrap_or(0);
                 }
                 values.push(entry);
             }

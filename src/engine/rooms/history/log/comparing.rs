@@ -166,15 +166,13 @@ impl History {
             };
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
-            if entry.early == Some(Early::AwaitsMessage) && !window.has_only_values() {
-                continue;
-            }
             let cutoff = if is_retained {
                 rules.retained_cutoffs.of(entry.author)
             } else {
                 rules.message_cutoffs.of(entry.author).min(window.needed_after)
             };
-            if entry.time <= cutoff {
+            let counts_as_missing = entry.early == Some(Early::AwaitsMessage) && !window.has_only_values();
+            if entry.time <= cutoff || counts_as_missing {
                 matches_without_terms = false;
                 continue;
             }

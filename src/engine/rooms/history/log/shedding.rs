@@ -25,7 +25,8 @@ impl History {
                     && !entry.is_large
                     && let Some(data) = entry.data.take()
                 {
-                    entry.shed_bytes = data.len() as u32;
+                    // The limit of an envelope is far below 64 KiB.
+                    entry.shed_bytes = data.len() as u16;
                     log.shed_bytes += data.len();
                     excess = excess.saturating_sub(data.len());
                     if excess == 0 {
