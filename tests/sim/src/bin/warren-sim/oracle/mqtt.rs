@@ -65,7 +65,11 @@ impl Oracle<'_> {
             device.mqtt_messages.iter().map(|message| (&message.topic, &message.payload)).collect();
         let stale = device.retained.iter().filter_map(|(subject, text)| {
             let shown = record.identify(last.get(subject)?)?;
-            (record.identify(text) != Some(shown)).then_some(shown)
+            // Subscribers get a client's message before it is stored, and the client repeats one without an acknowledgement.
+            let is_unacknowledged =
+                shown.author == broker && record.message(shown).outcome == Outcome::Unknown;
+            let is_lost = is_unacknowledged && !record.is_in_history(broker, shown);
+            (record.identify(text) != Some(shown) && !is_lost).then_some(shown)
         });
         stale.collect()
     }
