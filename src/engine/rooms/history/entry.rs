@@ -25,6 +25,9 @@ use crate::{
 /// Identifies a run: its author, and the run's ID as in [`SequenceNumber::run`].
 pub(crate) type RunId = (Author, u64);
 
+/// The ID of a [stub](Entry::is_stub). A flag would make each entry 8 bytes larger.
+const STUB_ID: MessageId = [0xfe; _];
+
 /// One stored envelope of a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -55,9 +58,6 @@ pub(crate) struct Entry {
     pub(crate) lead: u32,
     /// Whether the message only refers to its payload, which is so large that members fetch it separately.
     pub(crate) is_large: bool,
-    /// Whether the entry stands for a stored message that a [`Sieve`](super::sieve::Sieve) has ruled out. A stub
-    /// has only the author, the timestamp, the numbers, the offset, and an upper bound of `arrived`.
-    pub(crate) is_stub: bool,
     /// How often the message has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
     /// When the author wrote the message, in this node's steady time.
@@ -69,7 +69,7 @@ pub(crate) struct Entry {
     pub(crate) offset: Option<(u64, Origin)>,
     /// How many of the first offsets may be those of other entries, which the log has before this one. Only a
     /// batch that the disk has fetched again can lack consecutive offsets of its own.
-    pub(crate) borrowed_offsets: u32,
+    pub(crate) borrowed_offsets: u16,
     /// For a retained value: [`History::serial`](super::History::serial) when the value was stored.
     pub(crate) serial: u32,
     /// For a retained value: the `serial` of the first value of its subject.
@@ -120,7 +120,7 @@ impl Entry {
 
     /// Creates a [stub](Self::is_stub) without numbers.
     pub(super) fn stub(author: Author, time: Timestamp, offset: u64) -> Self {
-        Entry { is_stub: true, offset: Some((offset, Origin::Earlier)), ..Entry::blank(author, time) }
+        Entry { id: STUB_ID, offset: Some((offset, Origin::Earlier)), ..Entry::blank(author, time) }
     }
 
     fn blank(author: Author, time: Timestamp) -> Self {
@@ -137,7 +137,6 @@ impl Entry {
             messages: 1,
             lead: 0,
             is_large: false,
-            is_stub: false,
             revision: 0,
             said: Dating::default(),
             arrived: 0,
@@ -205,6 +204,12 @@ impl Entry {
     /// messages.
     pub(crate) fn offsets(&self) -> std::ops::Range<u64> {
         self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.messages))
+    }
+
+    /// Whether the entry stands for a stored message that a [`Sieve`](super::sieve::Sieve) has ruled out. A stub
+    /// has only the author, the timestamp, the numbers, the offset, and an upper bound of `arrived`.
+    pub(crate) fn is_stub(&self) -> bool {
+        self.id == STUB_ID
     }
 
     /// Returns the range of message numbers that the entry covers in its run.

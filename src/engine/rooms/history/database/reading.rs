@@ -277,8 +277,8 @@ impl Page {
             }
             Some(entry) => {
                 // A stub needs no decoding, so only its memory counts.
-                self.entries_left -= usize::from(!entry.is_stub);
-                let bytes = if entry.is_stub { size_of::<Entry>() } else { entry.size() };
+                self.entries_left -= usize::from(!entry.is_stub());
+                let bytes = if entry.is_stub() { size_of::<Entry>() } else { entry.size() };
                 self.bytes_left = self.bytes_left.saturating_sub(bytes);
                 self.found.entries.push(entry);
             }

@@ -133,7 +133,10 @@ impl Writer<'_> {
         match first_offset {
             Some(first_offset) if is_wanted && numbers.end <= listed.end => {
                 // The search did not know where batches begin, so it may have divided this one's offsets.
-                entry.borrowed_offsets = listed.start.saturating_sub(numbers.start);
+                let Ok(borrowed) = listed.start.saturating_sub(numbers.start).try_into() else {
+                    return self.unlist(room, entry.run(), numbers);
+                };
+                entry.borrowed_offsets = borrowed;
                 let end = first_offset + u64::from(numbers.end - listed.start);
                 let offset = (end.saturating_sub(entry.messages.into()), Origin::Earlier);
                 entry.offset = Some(offset);

@@ -287,7 +287,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
     };
     let is_of_this_start = integer(Column::Start)? == current_start;
     let origin = if is_of_this_start { origin_of(integer(Column::Origin)?) } else { Origin::Earlier };
-    let borrowed_offsets = u32::try_from(EARLIER.saturating_sub(integer(Column::Origin)?)).unwrap_or(0);
+    let borrowed_offsets = u16::try_from(EARLIER.saturating_sub(integer(Column::Origin)?)).unwrap_or(0);
     let subject = integer(Column::Subject)? as u64;
     let version = integer(Column::Version)?;
     // Only a message that is not retained can have a revision.
@@ -305,7 +305,6 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         messages: small_integer(Column::Messages)?,
         lead: small_integer(Column::Lead)?,
         is_large: integer(Column::Large)? != 0,
-        is_stub: false,
         revision,
         said: Dating {
             at: integer(Column::Said)?,

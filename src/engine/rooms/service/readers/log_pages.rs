@@ -60,7 +60,7 @@ fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> L
             break;
         }
         let envelope = decode_envelope(room, entry, shared);
-        page.has_hole |= offsets.start > page.offsets.end || (envelope.is_none() && !entry.is_stub);
+        page.has_hole |= offsets.start > page.offsets.end || (envelope.is_none() && !entry.is_stub());
         page.offsets.end = page.offsets.end.max(offsets.end);
         bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
         page.envelopes.extend(envelope);

@@ -320,7 +320,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
-        if features::HISTORY.is_built && entry.is_stub {
+        if features::HISTORY.is_built && entry.is_stub() {
             let author = order.ledger.get(entry.run()).map(|run| &run.author);
             if !author.is_some_and(|author| feed.pass_unread(author, message.end, offsets, now, queue)) {
                 // The message itself has to decide, so the page is read again without stubs.

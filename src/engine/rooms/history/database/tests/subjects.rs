@@ -92,7 +92,7 @@ fn read_whole(database: &mut Database, sieve: &Sieve) -> Vec<u32> {
         Vec::from_iter(entries.iter().map(|entry| (entry.message_info().end, entry.offsets())))
     };
     assert_eq!(positions(&sieved), positions(&log(database, None)));
-    sieved.iter().filter(|entry| !entry.is_stub).map(|entry| entry.place.number).collect()
+    sieved.iter().filter(|entry| !entry.is_stub()).map(|entry| entry.place.number).collect()
 }
 
 /// Returns the numbers in all pages of the history.
