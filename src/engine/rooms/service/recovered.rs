@@ -1,6 +1,8 @@
 //! Adds the messages to the log that gossip has not delivered directly: those from a neighbour's history, and
 //! the [replacements](crate::base::model::links) of edited or deleted messages.
 
+use std::time::Duration;
+
 use libp2p::PeerId;
 
 use super::{Context, clocks::Clocks, room_log::LoggedRoom, shared::Shared};
@@ -23,21 +25,21 @@ use crate::{
     net::gossip::message_id,
 };
 
+/// Time for which the report of an age may have travelled. So the earlier start of a node may have had a message
+/// that seems to be from the first moments of this one. The bound is fixed, since an exchange can pause for long.
+const TRAVEL_TIME: Duration = Duration::from_secs(2);
+
 /// How a message was fetched.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
     /// Whether the neighbour that sent the message is its author.
-    is_from_author: bool,
+    pub(super) is_from_author: bool,
     /// Whether gossip has already delivered the message, perhaps before this node left the room and came
     /// back.
-    was_live: bool,
-}
-
-impl Fetch {
-    /// Describes a batch that `peer` has sent.
-    pub(super) fn new(batch: &Batch, peer: &PeerId, was_live: bool) -> Self {
-        Fetch { is_from_author: batch.author == *peer, was_live }
-    }
+    pub(super) was_live: bool,
+    /// Whether no earlier start of this node has had the message: the disk would know, or the message is still
+    /// in its author's queue.
+    pub(super) is_first_arrival: bool,
 }
 
 /// Stores a valid fetched message, and passes it on to be put in order. Returns whether it is new.
@@ -95,7 +97,9 @@ fn is_only_late(batch: &Batch, fetch: Fetch, state: &LoggedRoom, clocks: &Clocks
     if (earliest.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead)) {
         return true;
     }
-    batch.written.is_exact && (fetch.is_from_author || state.order.vouches_for(batch))
+    let follows_start =
+        fetch.is_first_arrival || batch.written.age(clocks.steady()) + TRAVEL_TIME <= since_join;
+    batch.written.is_exact && follows_start && (fetch.is_from_author || state.order.vouches_for(batch))
 }
 
 /// Applies the replacements that a valid correction carries.

@@ -255,8 +255,11 @@ impl Intake {
             return Ok(false);
         }
         shared.log.push_goodbyes(room, &batch, &endings, &shared.clocks);
-        let was_live = self.has_seen(&batch.author, batch.time);
-        let source = Fetch::new(&batch, peer, was_live);
+        let source = Fetch {
+            is_from_author: batch.author == *peer,
+            was_live: self.has_seen(&batch.author, batch.time),
+            is_first_arrival: is_queued || shared.log.stores_before_acknowledging(),
+        };
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
 }
