@@ -362,20 +362,18 @@ impl Link {
         if frame.holds_offer {
             self.sending.hub_epoch = 0;
         }
-        if let Some(setting) = frame.wanted
-            && self.far_end.is_hub()
-        {
-            let end = self.sending.offset;
-            self.sending.unsent.push_back(BridgedMessage { end, has_payload: true, ..*setting });
-            self.await_offset(end);
+        if self.far_end.is_hub() {
+            bridge.on_missing_messages(&self.far_end.room, frame.missing.unwrap_or_default());
+            if let Some(setting) = frame.wanted {
+                let end = self.sending.offset;
+                self.sending.unsent.push_back(BridgedMessage { end, has_payload: true, ..*setting });
+                self.await_offset(end);
+            }
         }
         let delay_ms = match (&mut self.receiving.transit, frame.clock_ms) {
             (Some(transit), Some(hub_clock)) => transit.delay_ms(hub_clock, now),
             _ => 0,
         };
-        if self.far_end.is_hub() {
-            bridge.on_missing_messages(&self.far_end.room, frame.missing.unwrap_or_default());
-        }
         if u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis() {
             self.receiving.has_late_frame = true;
         }
