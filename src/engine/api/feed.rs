@@ -482,6 +482,10 @@ impl Feed {
             );
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
+        } else if has_caught_up && batch.messages == 0 && *gap == 0 && self.bookmark.is_none() && is_new_run()
+        {
+            // The log has had all of the run, and the reader has wanted none of it, whenever its end is dated.
+            self.leave_out(info.end, delivery.now);
         }
         let searches = false;
         if self.bookmark.is_none()
