@@ -35,6 +35,9 @@ use crate::{
 const REBUILD_PAUSES: Backoff =
     Backoff { first: Duration::from_secs(10), most: Duration::from_secs(24 * 60 * 60) };
 
+/// The number of steps in which a node waits for its disk at the start. A pause of the whole process ends only one.
+const SILENCE_STEPS: u32 = 6;
+
 /// The settings for opening the database, and the state that lasts from one attempt to the next.
 pub(crate) struct Opener {
     pub(super) dir: PathBuf,
@@ -88,7 +91,9 @@ impl Opener {
     ) -> io::Result<(Database, Opened)> {
         // If the system refuses a thread, the node waits for the disk itself.
         if let Ok(receiver) = self.begin_attempt(now) {
-            match receiver.recv_timeout(DISK_SILENCE) {
+            let mut results = (0..SILENCE_STEPS).map(|_| receiver.recv_timeout(DISK_SILENCE / SILENCE_STEPS));
+            let result = results.find(|result| !matches!(result, Err(RecvTimeoutError::Timeout)));
+            match result.unwrap_or(Err(RecvTimeoutError::Timeout)) {
                 Ok(Attempt { opener, result }) => {
                     *self = *opener;
                     if let Some(result) = result {
