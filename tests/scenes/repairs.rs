@@ -184,6 +184,42 @@ fn a_reader_that_wants_late_messages_gets_the_repaired_ones_of_its_gaps() {
 }
 
 #[test]
+fn a_history_that_is_lost_altogether_is_a_gap_until_a_member_has_returned_it() {
+    simulate(|world| {
+        let [ada, bob] = public_room(world, [DISK; 2]);
+        let mut author = Author::new(&bob, 0);
+        author.publish(world, 5);
+        wait_until_stored(world, &ada, 5);
+        world.stop(bob.machine);
+        world.stop(ada.machine);
+        let path = world.directory(ada.machine).join("history/history.db");
+        let mut bytes = fs::read(&path).expect("there is a database");
+        bytes[PAGE_BYTES..].fill(0);
+        fs::write(&path, bytes).expect("the file is written");
+        ada.start(world);
+        for _ in 0..2 {
+            let [past, new] = [json!({"since": 0}), json!({})].map(|start| follow_with(world, &ada, start));
+            world.run_for(seconds(5));
+            let count_gaps = |reader: &Follower| {
+                world
+                    .events(reader.client().expect("it follows"))
+                    .iter()
+                    .filter(|event| event.is("gap"))
+                    .count()
+            };
+            assert_eq!([&past, &new].map(count_gaps), [1, 0]);
+            restart(world, &ada);
+        }
+        bob.start(world);
+        wait_until_stored(world, &ada, 5);
+        world.run_for(REPAIR_TIME);
+        let reader = ada.follow(world);
+        assert_eq!(author.wait_for_reader(world, &reader), lines(0..5));
+        assert!(!world.events(reader.client().expect("it follows")).iter().any(|event| event.is("gap")));
+    });
+}
+
+#[test]
 fn messages_that_a_failing_disk_has_missed_are_fetched_again() {
     for_seeds(|world, rng| {
         let mut plant = Plant::new(world, &["--keep-bytes", "64K"], 6000);

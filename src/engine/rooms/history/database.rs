@@ -119,7 +119,7 @@ impl Database {
     ) -> io::Result<(Database, Opened)> {
         let path = dir.join(file::NAME);
         rebuilding::finish(dir).map_err(|e| Failure::from(e).explain(&path))?;
-        rebuilding::report(dir, faults);
+        let is_rebuilt = rebuilding::report(dir, faults);
         let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a damaged file.
         let mut opened = database.read(|view, _| view.load_rooms(keep.memory_bytes))?;
@@ -139,7 +139,7 @@ impl Database {
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
-        Ok((database, Opened { has_lost_commits, ..opened }))
+        Ok((database, Opened { has_lost_commits, is_rebuilt, ..opened }))
     }
 
     fn load(path: &Path, keep: DiskKeep, faults: &FaultList) -> Result<Self> {

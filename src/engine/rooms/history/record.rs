@@ -73,6 +73,8 @@ pub(crate) struct Opened {
     pub(crate) rooms: Vec<StoredRoom>,
     /// Whether damage has cut off the latest commits, which may have been acknowledged.
     pub(crate) has_lost_commits: bool,
+    /// Whether the database has replaced a damaged one, whose copy is still there.
+    pub(crate) is_rebuilt: bool,
 }
 
 /// The part of a stored room that the node loads into memory.

@@ -71,7 +71,8 @@ impl Shared {
     }
 
     fn has_unreadable_values(&self, room: &Room) -> bool {
-        features::PRIVATE.is_built && self.log.unreadable(room).is_some_and(Unreadable::may_have_retained)
+        let Some(record) = self.log.unreadable(room) else { return false };
+        (features::PRIVATE.is_built && record.may_have_retained()) || record.has_lost_past()
     }
 }
 

@@ -486,6 +486,7 @@ impl Recovery {
         let has_failed = ended.result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::Unsupported);
         if is_sweep_finished && !has_failed {
             shared.exchanges.values.on_compared(ended);
+            shared.log.change_unreadable(room, now, &|record| record.on_compared());
         }
         shared.log.with_ordering_stage(
             room,

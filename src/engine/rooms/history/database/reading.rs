@@ -89,6 +89,7 @@ impl View<'_, '_> {
             bytes: self.metadata.size_limit(),
             rooms,
             has_lost_commits: false,
+            is_rebuilt: false,
         })
     }
 

@@ -83,18 +83,17 @@ pub(super) fn finish(dir: &Path) -> io::Result<()> {
     durable::rename(&new_path, &path)
 }
 
-/// Reports a fault for as long as the damaged file that was set aside exists.
-pub(super) fn report(dir: &Path, faults: &FaultList) {
+/// Reports a fault for as long as the damaged file that was set aside exists. Returns whether it does.
+pub(super) fn report(dir: &Path, faults: &FaultList) -> bool {
     let (path, _) = paths(dir);
-    if let Some(copy) = store::damaged_copy(&path) {
-        let name = path.display().to_string();
-        let copy = copy.display();
-        let message = format!(
-            "'{name}' was damaged or lost, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
-        );
-        faults!(faults, Kind::Damaged)
-            .begin_while(&name, message, move || store::damaged_copy(&path).is_some());
-    }
+    let Some(copy) = store::damaged_copy(&path) else { return false };
+    let name = path.display().to_string();
+    let copy = copy.display();
+    let message = format!(
+        "'{name}' was damaged or lost, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
+    );
+    faults!(faults, Kind::Damaged).begin_while(&name, message, move || store::damaged_copy(&path).is_some());
+    true
 }
 
 /// Returns the path of the database, after following a symbolic link, and the path of its replacement.

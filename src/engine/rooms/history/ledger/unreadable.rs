@@ -22,6 +22,10 @@ pub(crate) struct Unreadable {
     /// The latest message that was refused, since it may belong to a forgotten run. No notice changes that.
     #[prost(message, optional, tag = "3")]
     refused: Option<UnreadableMessage>,
+    /// Stands for all earlier messages, if damage may have destroyed the room's records too. A comparison with a
+    /// neighbour ends that.
+    #[prost(message, optional, tag = "4")]
+    lost_past: Option<UnreadableMessage>,
 }
 
 /// What a hub tells its leaves about its record. The default means that nothing is missing.
@@ -88,6 +92,22 @@ impl Unreadable {
         known.is_none()
     }
 
+    pub(crate) fn on_past_lost(&mut self, time: Timestamp, now: Steady) {
+        let may_be_retained = true;
+        // A reader that begins at `time` starts just before it, and misses nothing.
+        let end = time.previous().previous();
+        self.lost_past = Some(UnreadableMessage::new(&[0; _], end, may_be_retained, now));
+    }
+
+    /// Handles a complete comparison with a neighbour. Returns whether the record has changed.
+    pub(crate) fn on_compared(&mut self) -> bool {
+        self.lost_past.take().is_some()
+    }
+
+    pub(crate) fn has_lost_past(&self) -> bool {
+        self.lost_past.is_some()
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         let latest = self.missing().max_by_key(|message| message.time);
         Summary { latest: latest.map(|message| message.id), may_have_retained: self.may_have_retained() }
@@ -120,11 +140,12 @@ impl Unreadable {
     pub(crate) fn expire(&mut self, cutoff: Steady) {
         self.messages.retain(|message| message.sent_at >= cutoff);
         self.refused.take_if(|message| message.sent_at < cutoff);
+        self.lost_past.take_if(|message| message.sent_at < cutoff);
     }
 
     /// Whether a message from `start` on is missing.
     pub(crate) fn has_since(&self, start: Timestamp) -> bool {
-        self.missing().any(|message| message.time >= start.bits())
+        self.missing().chain(&self.lost_past).any(|message| message.time >= start.bits())
     }
 
     /// Whether a retained message may be missing.
@@ -150,7 +171,7 @@ impl Unreadable {
 
     /// Converts the record to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
-        for message in self.messages.iter_mut().chain(&mut self.refused) {
+        for message in self.messages.iter_mut().chain(&mut self.refused).chain(&mut self.lost_past) {
             message.sent_at = message.sent_at.saturating_add(by);
         }
     }

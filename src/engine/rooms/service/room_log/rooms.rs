@@ -113,6 +113,8 @@ impl RoomLog {
         let has_stayed = ledger.is_some();
         if let Some(ledger) = ledger {
             order.ledger = ledger;
+        } else if self.store().is_some_and(|store| store.is_rebuilt) {
+            order.ledger.unreadable.on_past_lost(clocks.time(), clocks.steady());
         }
         if let Some(time_ms) = order.ledger.edit_search_from_ms {
             self.suspect_stray_edits(room, time_ms);

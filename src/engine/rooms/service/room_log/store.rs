@@ -61,6 +61,8 @@ pub(super) struct Store {
     pub(super) missing_disk_signal: Option<(Sender<()>, Receiver<()>)>,
     /// Whether damage has cut off the latest commits. See [`Opened::has_lost_commits`].
     pub(super) has_lost_commits: bool,
+    /// See [`Opened::is_rebuilt`].
+    pub(super) is_rebuilt: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     pub(super) parked_ledgers: FlatMap<Room, Ledger>,
     /// The loaded entries of each room that the node has not joined since its start.
@@ -163,6 +165,7 @@ impl Store {
             archive: Archive::new(opener, database, &opened, now),
             max_bytes: (opened.bytes > 0).then_some(opened.bytes),
             has_lost_commits: opened.has_lost_commits,
+            is_rebuilt: opened.is_rebuilt,
             parked_ledgers: FlatMap::default(),
             unjoined_entries: FlatMap::default(),
             keyless_values: FlatMap::default(),
