@@ -1,15 +1,19 @@
 //! Readers of a room: slow ones, cursors, and pages of the history.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 
+use warren_base::testing::effort;
 use warren_sim::{
     Event, Follower, World,
     serde_json::{Value, json},
 };
 
 use crate::{
-    numbered::{Author, number_of, numbers_read},
-    room::{MEMORY, Member, ROOM, public_room, seconds},
+    numbered::{Author, lines, meet, number_of, numbers_read},
+    room::{DISK, MEMORY, Member, ROOM, public_room, seconds},
     simulate,
 };
 
@@ -182,4 +186,28 @@ fn messages_without_a_position_come_before_the_answer_to_follow() {
             assert_eq!(Vec::from_iter(events.iter().filter_map(number_of)), Vec::from_iter(0..WAITING));
         }
     });
+}
+
+#[test]
+fn a_pause_while_a_node_opens_its_history_is_no_gap() {
+    for ms in (25..400).step_by(effort(100, 10)) {
+        simulate(|world| {
+            let [ada, bob] = public_room(world, [DISK; 2]);
+            let reader = bob.follow(world);
+            let mut writer = Author::new(&ada, 0);
+            writer.publish(world, 1);
+            writer.wait_for_reader(world, &reader);
+            world.cut_power(ada.machine);
+            world.disk_faults(ada.machine).sync_time = Duration::from_millis(50);
+            world.launch(ada.machine, &Vec::from_iter(ada.options.iter().map(String::as_str)));
+            world.run_for(Duration::from_millis(ms));
+            world.pause(ada.machine);
+            world.run_for(seconds(27));
+            world.resume(ada.machine);
+            world.wait_until("ada has started", |world| world.is_ready(ada.machine));
+            meet(world, &ada, &bob);
+            writer.publish(world, 1);
+            assert_eq!(writer.wait_for_reader(world, &reader), lines(0..2), "after {ms} ms");
+        });
+    }
 }
