@@ -482,9 +482,8 @@ impl Feed {
             );
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
-        } else if has_caught_up && batch.messages == 0 && *gap == 0 && self.bookmark.is_none() && is_new_run()
-        {
-            // The log has had all of the run, and the reader has wanted none of it, whenever its end is dated.
+        } else if batch.messages == 0 && *gap == 0 && self.is_live_from_now() && is_new_run() {
+            // The reader has been offered all that followed its beginning, whenever the run's end is dated.
             self.leave_out(info.end, delivery.now);
         }
         let searches = false;
@@ -497,6 +496,11 @@ impl Feed {
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
         self.undelivered_count = self.undelivered_count.saturating_add(self.countable_messages(batch, queue));
+    }
+
+    /// Whether the reader began without a past in this start of the node, and is not behind.
+    fn is_live_from_now(&self) -> bool {
+        self.bookmark.is_none() && self.start_point().and_then(StartPoint::beginning_from_now).is_some()
     }
 
     /// Moves the cursor past a batch that the filter rejects, if the batch directly continues what the reader
