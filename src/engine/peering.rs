@@ -153,7 +153,7 @@ pub(crate) struct Connections {
     dead_connections: tcp::DeadConnections,
     /// The transport's QUIC connections, which know when a packet has last arrived.
     carriers: Option<Arc<Carriers>>,
-    /// The same for its other connections.
+    /// The times at which bytes last arrived on the transport's other connections.
     arrivals: Arrivals,
 }
 

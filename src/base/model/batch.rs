@@ -47,7 +47,7 @@ pub(crate) struct Batch {
     pub(crate) crossings: Vec<Crossing>,
 }
 
-/// What readers need to know of a message that has crossed between a hub and a leaf.
+/// The index and source of a message that has crossed between a hub and a leaf.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crossing {
     /// The message's index in its envelope, whose repeats may be hidden.

@@ -23,7 +23,7 @@ pub(crate) type MayPrecede<'a> = &'a dyn Fn(Author, u64, u64) -> Option<bool>;
 
 /// The latest message that a reader has got of each author and subject.
 pub(super) struct Overtaking {
-    /// What the reader had got when this record began.
+    /// The reader's cursor when this record began.
     beginning: Cursor,
     /// For the authors of late messages: the part of that which may have had any subject, since the history has not
     /// shown it yet.

@@ -12,7 +12,7 @@ use crate::base::model::{Room, cursor::Author, invitation::terms::InvitationId, 
 /// Bytes of the tag with which a proof begins. A forger can only guess, with one call for each try.
 const TAG_BYTES: usize = 16;
 
-/// What a hub's user has decided about one leaf.
+/// The name and group that a hub's user has given to one leaf.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Naming {
     #[prost(string, tag = "1")]

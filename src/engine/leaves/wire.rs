@@ -96,7 +96,7 @@ pub(crate) struct Frame {
     /// sends it with each command of QoS 0, and periodically in between.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
-    /// What the hub lacks of the room's messages. Each of its frames has that, unless it lacks nothing.
+    /// A summary of the messages that the hub lacks. Each of the hub's frames has it, unless none is missing.
     #[prost(message, optional, tag = "15")]
     pub(super) missing: Option<MissingMessages>,
     /// Sent by a leaf whenever the kinds of its active faults have changed. A link starts with no faults.

@@ -28,7 +28,7 @@ pub(crate) struct Unreadable {
     lost_past: Option<UnreadableMessage>,
 }
 
-/// What a hub tells its leaves about its record. The default means that nothing is missing.
+/// A summary of a hub's record, for its leaves. The default means that nothing is missing.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Summary {
     /// The beginning of the ID of the latest missing message.
