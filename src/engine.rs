@@ -5,6 +5,7 @@
 //! This layer may use `base` and `net`. It gets typed [`settings`], never command-line options, and clients
 //! reach a running node through [`api`].
 
+mod agreement;
 pub(crate) mod api;
 pub(crate) mod backup;
 pub(crate) mod blobs;

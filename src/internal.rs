@@ -1,20 +1,15 @@
 //! What the project's own tests and benchmarks reach of the inside, behind the feature `internal`. Any release may
 //! change it.
 
-pub use crate::{
-    base::{
-        features::ALL as FEATURES,
-        model::{Invitation, Nick, Role, Room, Timestamp},
-    },
-    engine::api::Forwarding,
-};
+pub use crate::engine::api::Forwarding;
+pub use warren_model::{Invitation, Nick, Role, Room, Timestamp, features::ALL as FEATURES};
 
 pub mod direct {
     pub use crate::engine::direct::wire::{Card, PROTOCOL, Request, Verdict, sign};
 }
 
 pub mod envelope {
-    pub use crate::engine::rooms::envelope::{Body, Envelope, open, read, seal};
+    pub use warren_model::envelope::{Body, Envelope, open, read, seal};
 }
 
 pub mod frontend {
@@ -31,14 +26,14 @@ pub mod frontend {
 
 pub mod history {
     pub use crate::engine::rooms::history::{
-        Pass,
         disk::{MAGIC as FILE_MAGIC, encode as encode_file},
         sync::Hello,
     };
+    pub use warren_model::Pass;
 }
 
 pub mod identity {
-    pub use crate::base::identity::{from_seed, load};
+    pub use warren_model::identity::{from_seed, load};
 }
 
 pub mod limits {
@@ -50,7 +45,6 @@ pub mod limits {
             },
             limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
         },
-        base::model::limits::{INVITATION_AGE, MEMBERS, ROOM_NAME_BYTES, ROOMS, TEXT_BYTES},
         engine::{
             api::limits::{EVENT_BYTES, HISTORY_SHOWN_MOST},
             direct::limits::TYPING_INTERVAL,
@@ -63,7 +57,7 @@ pub mod limits {
             },
             rooms::{
                 history::limits::HISTORY_EXCHANGES,
-                limits::{ENVELOPE_BYTES, PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
+                limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
                 private::limits::PRIVATE_MEMBERS,
             },
             settings::limits::MQTT_USERS_BYTES,
@@ -71,6 +65,9 @@ pub mod limits {
         },
     };
     pub use warren_gossip::internal::limits::{DEAD_LINK, GOSSIP_HEARTBEAT, MESH, SEEN_TIME};
+    pub use warren_model::limits::{
+        ENVELOPE_BYTES, INVITATION_AGE, MEMBERS, ROOM_NAME_BYTES, ROOMS, TEXT_BYTES,
+    };
     pub use warren_net::internal::{
         connections::limits::{
             BOOK_PEERS, BOOK_REDIAL_MOST, BOOK_TRIES, CONNECTION_YOUNG, CONNECTIONS_HIGH, CONNECTIONS_LOW,
@@ -91,8 +88,6 @@ pub mod members {
 }
 
 pub mod private {
-    pub use crate::{
-        base::model::Secret,
-        engine::rooms::private::{Access, Change, Frame, Identity, Source, stored_rooms},
-    };
+    pub use crate::engine::rooms::private::{Access, Change, Frame, Identity, Source, stored_rooms};
+    pub use warren_model::Secret;
 }

@@ -144,9 +144,6 @@ mod engine;
 #[cfg(any(test, feature = "internal"))]
 #[doc(hidden)]
 pub mod internal;
-mod net;
-#[cfg(test)]
-mod tests;
 
 #[doc(hidden)]
 pub use self::app::entry;

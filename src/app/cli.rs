@@ -46,11 +46,11 @@ pub(crate) enum Exit {
 /// Normalizes the arguments for argh: splits `--name=value` into `--name value` and `-vv` into `-v -v`.
 pub(crate) fn split(args: &[String]) -> Vec<String> {
     let (args, for_program) = match args.first() {
-        Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
-        Some(name) if name == "exec" && crate::base::features::EXEC.is_built => {
+        Some(name) if name == "ssh" && warren_model::features::CONTROL.is_built => split_ssh_args(args),
+        Some(name) if name == "exec" && warren_model::features::EXEC.is_built => {
             split_exec_args(args, Exec::GRAMMAR)
         }
-        Some(name) if name == "hold" && crate::base::features::EXEC.is_built => {
+        Some(name) if name == "hold" && warren_model::features::EXEC.is_built => {
             split_exec_args(args, Hold::GRAMMAR)
         }
         _ => (args.to_vec(), Vec::new()),

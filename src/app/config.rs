@@ -16,19 +16,25 @@ mod without_rooms;
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use warren_gossip::internal::{
+    self as gossip,
+    limits::{MESH, MESH_DEGREES},
+};
+use warren_model::{
+    DiskKeep, Invitation, Keep, OfflineAfter, features, limits::TEXT_BYTES, profile, spelling,
+};
+use warren_net::internal::{
+    discovery::dht_query::DhtNetwork, limits::ADDRESSES, nat::limits::STUN_SERVER_NAMES, scope::Prefix,
+    server_name::ServerName, transport::TransportSet,
+};
+
 use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
 use crate::{
     app::{
         cli::{self, NodeOptions},
         limits,
     },
-    base::{
-        features,
-        files::os_text,
-        logs::LogConfig,
-        model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, profile, spelling},
-        standard_streams::print_error,
-    },
+    base::{files::os_text, logs::LogConfig, standard_streams::print_error},
     engine::{
         rooms::limits::AUTHOR_RATE_MOST,
         settings::{
@@ -49,18 +55,6 @@ use crate::{
             transports::{everywhere, transports, web_origins},
             tunnels::TunnelConfig,
         },
-    },
-    net::{
-        discovery::dht_query::DhtNetwork,
-        gossip::{
-            self,
-            limits::{MESH, MESH_DEGREES},
-        },
-        limits::ADDRESSES,
-        nat::limits::STUN_SERVER_NAMES,
-        scope::Prefix,
-        server_name::ServerName,
-        transport::TransportSet,
     },
 };
 

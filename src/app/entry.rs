@@ -10,16 +10,17 @@ use std::{
 
 use argh::CommandInfoWithArgs;
 
-pub use crate::{
-    app::frontend::{
-        jobs::{GUARD_ARGUMENT, GuardCalls, INIT_ARGUMENT, InitCalls, run_guard, run_init},
-        local_time::set_offset,
-    },
-    base::{
-        features::{EDITOR, EXEC, PAIRING, PRIVATE},
-        model::redaction::hide_keys,
-    },
+pub use crate::app::frontend::{
+    jobs::{GUARD_ARGUMENT, GuardCalls, INIT_ARGUMENT, InitCalls, run_guard, run_init},
+    local_time::set_offset,
 };
+use warren_base::{accounts, memory};
+use warren_model::features;
+pub use warren_model::{
+    features::{EDITOR, EXEC, PAIRING, PRIVATE},
+    redaction::hide_keys,
+};
+
 use crate::{
     app::{
         cli::{
@@ -34,9 +35,7 @@ use crate::{
         program::{self, Fault, clients},
     },
     base::{
-        accounts,
         error_stream::flush_errors,
-        features, memory,
         standard_streams::{print, print_error},
     },
 };

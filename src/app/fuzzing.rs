@@ -11,12 +11,15 @@ pub use crate::engine::direct::fuzzing::mail;
 pub use crate::engine::rooms::history::fuzzing::{exchange as history_exchange, file as history_file};
 pub use crate::engine::transfers::fuzzing::{archive, file};
 pub use crate::engine::tunnels::session::fuzzing::tunnel;
+use warren_gossip::internal as gossip;
+use warren_model::large;
+use warren_net::internal::connections::upkeep;
+
 use crate::{
     app::frontend,
-    base::model::large,
     engine::{backup, node, rooms, transfers},
-    net::{self, connections::upkeep, gossip},
 };
+use warren_net::internal as net;
 
 /// Parsers that share a target. The first byte of an input selects one.
 pub struct Target(&'static [Parser]);
@@ -160,8 +163,9 @@ impl Target {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::effort;
+
     use super::*;
-    use crate::tests::effort;
 
     #[test]
     fn valid_inputs_get_through_and_damaged_ones_do_no_harm() {

@@ -9,14 +9,12 @@ mod examination;
 use std::{fmt, net::IpAddr};
 
 pub(crate) use self::examination::run;
-use crate::{
-    app::config::relay::RELAY_PORT,
-    engine::api::Forwarding,
-    net::nat::{
-        report::{NatSummary, RouterReport, Support, quic_addr},
-        uplink_report::UplinkInfo,
-    },
+use warren_net::internal::nat::{
+    report::{NatSummary, RouterReport, Support, quic_addr},
+    uplink_report::UplinkInfo,
 };
+
+use crate::{app::config::relay::RELAY_PORT, engine::api::Forwarding};
 
 /// The result of `warren nat`.
 #[derive(Debug, Default)]
@@ -122,7 +120,7 @@ impl fmt::Display for NatReport {
         for nat in &self.nats {
             writeln!(f, "so         {}: {}", nat.family, nat.reach)?;
         }
-        if crate::base::features::PORTMAP.is_built {
+        if warren_model::features::PORTMAP.is_built {
             for report in &self.routers {
                 for sentence in self.expectations(report).into_iter().flatten() {
                     writeln!(f, "so         {sentence}")?;

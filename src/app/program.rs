@@ -23,6 +23,17 @@ use std::{
 
 use rustix::fs::FileType;
 use smol::{Executor, Task, future};
+use warren_base::{
+    accounts::Account, bell::WhenWoken, delay::Delay, faults::FaultList, memory, on_thread, store::Watch,
+    task, timeout::timeout,
+};
+use warren_model::{
+    Invitation,
+    features::{self, Feature},
+    identity::{self, IdentityError},
+    spelling,
+};
+use warren_net::internal::transport::proxy::Proxy;
 
 use self::{named::PendingServer, supervisor::Deadline};
 use crate::{
@@ -46,23 +57,11 @@ use crate::{
         nat_report,
     },
     base::{
-        accounts::Account,
-        bell::WhenWoken,
-        delay::Delay,
         error_stream::detach_errors,
-        faults::FaultList,
-        features::{self, Feature},
         files::os_text,
-        identity::{self, IdentityError},
         logs::{self, LogConfig},
-        memory,
-        model::{Invitation, spelling},
-        on_thread,
         signals::Signals,
         standard_streams::{print, print_error, waiting},
-        store::Watch,
-        task,
-        timeout::timeout,
     },
     embed::Host,
     engine::{
@@ -77,7 +76,6 @@ use crate::{
             token_permissions::{self, TokenPermissions},
         },
     },
-    net::transport::proxy::Proxy,
 };
 
 /// How often a node that is built with glibc gives freed memory back to the system.

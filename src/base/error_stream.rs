@@ -8,7 +8,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use crate::base::{errands::Errands, limits};
+use warren_base::errands::Errands;
+
+use crate::base::limits;
 
 /// The background writer, a queue of closures with a thread that runs them. It is set only in a process that
 /// runs a node. Other commands block on the reader instead, and lose no lines.

@@ -1,10 +1,10 @@
-//! Limits of key files and of transferred folders. The limits of `warren_base` are re-exported here.
+//! Limits of the control socket, of state files and of transferred folders. The limits of `warren_base` are re-exported here.
 
 use std::time::Duration;
 
 pub(crate) use warren_base::limits::*;
 
-use crate::base::model::limits::ROOMS;
+use warren_model::limits::ROOMS;
 
 // The limit on a node's reported problems of one kind allows two for each room.
 const _: () = assert!(FAULTS_OF_KIND == 2 * ROOMS);
@@ -12,10 +12,6 @@ const _: () = assert!(FAULTS_OF_KIND == 2 * ROOMS);
 /// Number of attempts that a starting node makes to lock the control socket's directory. They are
 /// `CONTROL_LOCK` apart.
 pub(crate) const CONTROL_LOCK_TRIES: usize = 20;
-
-/// Maximum size of a key file. warren's keys have up to 68 bytes, and RSA keys of other programs have a few
-/// kB.
-pub(crate) const KEY_FILE_BYTES: u64 = 16 * 1024;
 
 /// How long a command waits silently before it prints what it is waiting for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);

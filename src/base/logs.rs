@@ -18,10 +18,10 @@ use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 pub(crate) use warren_base::{calendar::date, logs::*};
 
-use crate::base::{
-    error_stream,
-    model::{redaction::hide_secrets, unprintable},
-};
+use warren_base::spelling::unprintable;
+use warren_model::redaction::hide_secrets;
+
+use crate::base::error_stream;
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,16 +107,8 @@ impl Drop for Redirected {
     }
 }
 
-/// The target of the lines about who may use this node, and who does.
-const ACCESS: &str = "warren::access";
-
-/// Whether those lines are shown without `-v`.
+/// Whether the lines of [`access`] are shown without `-v`.
 static SHOWS_ACCESS: AtomicBool = AtomicBool::new(false);
-
-/// Logs a pairing, a change of permissions, a connection or a refusal.
-pub(crate) fn access(text: fmt::Arguments<'_>) {
-    write(Level::Info, &ACCESS, text);
-}
 
 /// The target of the only lines that may have a secret.
 const PAGE: &str = "warren::page";

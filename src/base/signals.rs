@@ -7,8 +7,9 @@ use std::{
 
 use async_signal::Signal;
 use futures::{FutureExt, StreamExt};
+use warren_base::on_thread;
 
-use crate::base::{files, on_thread};
+use crate::base::files;
 
 /// Catches a set of signals until it is dropped. It does not report which signal arrived.
 pub(crate) struct Signals(async_signal::Signals);

@@ -8,14 +8,10 @@ use std::{
     thread,
 };
 
-use crate::base::{
-    error_stream::write_error,
-    features,
-    files::os_text,
-    limits,
-    model::{redaction::hide_secrets, unprintable},
-    on_thread,
-};
+use warren_base::{on_thread, spelling::unprintable};
+use warren_model::{features, redaction::hide_secrets};
+
+use crate::base::{error_stream::write_error, files::os_text, limits};
 
 /// Prints a text to standard output. A closed pipe is not an error, since a reader such as `head` has then
 /// read enough.

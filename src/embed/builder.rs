@@ -10,15 +10,13 @@ use std::{
 };
 
 use libp2p::identity::{KeyType, Keypair};
+use warren_base::{errands, on_thread};
+use warren_model::{DiskKeep, Keep, features, identity};
+use warren_net::internal::transport::TransportSet;
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::setting_error, warren::ThreadExit};
 use crate::{
-    base::{
-        errands, features, files, identity,
-        limits::DISK_SILENCE,
-        model::{DiskKeep, Keep},
-        on_thread,
-    },
+    base::{files, limits::DISK_SILENCE},
     engine::{
         backup::places,
         limits,
@@ -31,7 +29,6 @@ use crate::{
             transports::everywhere,
         },
     },
-    net::transport::TransportSet,
 };
 
 /// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.
@@ -384,8 +381,9 @@ impl Warren {
 mod tests {
     use std::time::Instant;
 
+    use warren_base::faults::Kind;
+
     use super::*;
-    use crate::base::faults::Kind;
 
     #[test]
     fn a_fault_from_before_the_start_reaches_only_its_own_node_of_two_in_a_thread() {

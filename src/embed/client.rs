@@ -5,18 +5,16 @@
 use std::sync::Arc;
 
 use smol::future::Boxed;
+use warren_model::{
+    Content, Room,
+    cursor::Cursor,
+    leaf::{LeafRoom, LinkState},
+    space::BrokerStorage,
+};
 
-use crate::{
-    base::model::{
-        Content, Room,
-        cursor::Cursor,
-        leaf::{LeafRoom, LinkState},
-        space::BrokerStorage,
-    },
-    engine::api::{
-        Answer, Command, EventReader, Handle, Refusal, SendMode, Start, internal::Retained, typed::Joined,
-        walk::Walk,
-    },
+use crate::engine::api::{
+    Answer, Command, EventReader, Handle, Refusal, SendMode, Start, internal::Retained, typed::Joined,
+    walk::Walk,
 };
 
 /// The future answer to a command. The command is not sent until the future is first polled.

@@ -12,12 +12,10 @@ use std::{
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future::Boxed;
+use warren_model::{MessageId, Nick};
 
 use super::{Error, ErrorKind, Result, Warren, message::time};
-use crate::{
-    base::model::{MessageId, Nick},
-    engine::api::{Direct, Event, EventReader, MailState, Refusal},
-};
+use crate::engine::api::{Direct, Event, EventReader, MailState, Refusal};
 
 /// A text that a peer has sent to this node only. The node has checked its signature.
 #[derive(Clone, Debug)]

@@ -2,14 +2,10 @@
 
 use std::{fmt, io};
 
+use warren_model::{MuteError, features::Feature, redaction::hide_secrets};
+
 use super::Gap;
-use crate::{
-    base::{
-        features::Feature,
-        model::{MuteError, redaction::hide_secrets},
-    },
-    engine::{api::Refusal, settings::ConfigError, state_dir::NoKey},
-};
+use crate::engine::{api::Refusal, settings::ConfigError, state_dir::NoKey};
 
 /// The result of a call, with [`Error`] by default.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

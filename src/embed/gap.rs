@@ -3,8 +3,7 @@
 use std::fmt;
 
 use libp2p::PeerId;
-
-use crate::base::model;
+use warren_model as model;
 
 /// Messages that a subscription will never receive, because no reachable member has them. `?` converts a gap to an
 /// [`Error`](crate::Error).

@@ -15,17 +15,15 @@ use std::{
 
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
+use warren_base::{accounts::Account, bell::WhenWoken, delay::Delay, random};
 
 use super::reactor;
-use crate::{
-    base::{accounts::Account, bell::WhenWoken, delay::Delay, random},
-    engine::{
-        api::Handle,
-        limits::GOODBYE,
-        node::{Node, StartFault},
-        settings::Config,
-        state_dir::{self, NoKey},
-    },
+use crate::engine::{
+    api::Handle,
+    limits::GOODBYE,
+    node::{Node, StartFault},
+    settings::Config,
+    state_dir::{self, NoKey},
 };
 
 /// Stack size of a node's thread. It equals that of a main thread, since debug builds need that much.
@@ -163,8 +161,9 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
 mod tests {
     use std::cell::Cell;
 
+    use warren_base::bell::Bell;
+
     use super::*;
-    use crate::base::bell::Bell;
 
     #[test]
     fn two_starts_draw_different_ids_even_if_their_clocks_agree() {

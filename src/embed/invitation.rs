@@ -2,8 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
+use warren_model as model;
+
 use super::Error;
-use crate::base::model;
 
 /// The name of a room and the means to reach it, as one message of text that begins with `warren:`.
 /// [`Room::invite`](crate::Room::invite) creates an invitation, and [`Warren::join`](crate::Warren::join) accepts it or

@@ -6,8 +6,7 @@ use std::{
 };
 
 use libp2p::PeerId;
-
-use crate::base::model::{self, Content, Nick};
+use warren_model::{self as model, Content, Nick};
 
 /// A message of a room. The node has checked its author's signature.
 #[derive(Clone)]

@@ -13,8 +13,8 @@ use std::{
 };
 
 use smol::future;
-
-use crate::base::{delay::Delay, features};
+use warren_base::delay::Delay;
+use warren_model::features;
 
 /// How long the node may work before it returns to [`block_on`]. While the node's thread is the one that waits
 /// for events, it notices none in between.

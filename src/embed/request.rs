@@ -3,15 +3,13 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::features;
 
 use super::{Error, ErrorKind, Result, Warren, stream::explain};
-use crate::{
-    base::features,
-    engine::{
-        api::Reason,
-        requests::{LONGEST_WAIT, Request, RequestError, check_length},
-        settings::Service,
-    },
+use crate::engine::{
+    api::Reason,
+    requests::{LONGEST_WAIT, Request, RequestError, check_length},
+    settings::Service,
 };
 
 impl Warren {

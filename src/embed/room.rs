@@ -14,26 +14,21 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::delay::Delay;
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_model::{self as model, Content, Data, PeerName, Role, features, roster_name::RosterName};
 
 use super::{
     Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
     limits,
 };
-use crate::{
-    base::{
-        delay::Delay,
-        features,
-        model::{self, Content, Data, PeerName, Role, roster_name::RosterName},
+use crate::engine::{
+    api::{
+        Command, Earlier, Handle, Paging, Refusal, SendMode,
+        limits::SEND_BYTES,
+        typed::{Joined, SentMessages},
     },
-    engine::{
-        api::{
-            Command, Earlier, Handle, Paging, Refusal, SendMode,
-            limits::SEND_BYTES,
-            typed::{Joined, SentMessages},
-        },
-        rooms::limits::BATCH_MESSAGES,
-    },
-    net::gossip::limits::PUBLISH_PATIENCE,
+    rooms::limits::BATCH_MESSAGES,
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not

@@ -6,17 +6,12 @@
 use std::time::{Duration, SystemTime};
 
 use libp2p::PeerId;
+use warren_model::{self as model, Nick, PeerName, features, invitation::terms::Terms};
 
 use super::{Error, Invitation, Result, Room};
-use crate::{
-    base::{
-        features,
-        model::{self, Nick, PeerName, invitation::terms::Terms},
-    },
-    engine::api::{
-        Command, Refusal,
-        roster::{self, CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
-    },
+use crate::engine::api::{
+    Command, Refusal,
+    roster::{self, CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
 };
 
 /// The list of who may read a private room, as far as this node knows, from [`Room::roster`].

@@ -18,16 +18,14 @@ use async_channel::{Receiver, Sender};
 use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
+use warren_base::{delay::Delay, mutex::Mutex};
 
 use super::{Error, ErrorKind, Result, Room, Warren};
-use crate::{
-    base::{delay::Delay, mutex::Mutex},
-    engine::{
-        api::{Call, Calls, Failure, OpenChannel, Reason, Refusal, internal::StreamService},
-        limits::GRANTS,
-        settings::{Grantee, Service},
-        tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
-    },
+use crate::engine::{
+    api::{Call, Calls, Failure, OpenChannel, Reason, Refusal, internal::StreamService},
+    limits::GRANTS,
+    settings::{Grantee, Service},
+    tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
 };
 
 /// How long `connect` retries after a peer has denied a stream. If this node has just become a member of a

@@ -13,21 +13,17 @@ use std::{
 
 use futures::StreamExt;
 use smol::future::Boxed;
+use warren_base::mutex::Mutex;
+use warren_model::{
+    self as model, Data, Pattern, Timestamp,
+    cursor::{
+        self,
+        saved::{ReadValue, ReadValues, SavedCursor},
+    },
+};
 
 use super::{Error, Result, Warren, gap::Gap, large, message::Message};
-use crate::{
-    base::{
-        model::{
-            self, Data, Pattern, Timestamp,
-            cursor::{
-                self,
-                saved::{ReadValue, ReadValues, SavedCursor},
-            },
-        },
-        mutex::Mutex,
-    },
-    engine::api::{self, Event, EventReader, Item},
-};
+use crate::engine::api::{self, Event, EventReader, Item};
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
 /// also a [`futures::Stream`].

@@ -9,16 +9,14 @@ use std::{
 
 use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
+use warren_model::{self as model, Nick};
+use warren_net::internal::scope;
 
 use super::{Error, Result};
-use crate::{
-    base::model::{self, Nick},
-    engine::{
-        api::{Command, Handle},
-        requests::KeptStreams,
-        settings::AddressError,
-    },
-    net::scope,
+use crate::engine::{
+    api::{Command, Handle},
+    requests::KeptStreams,
+    settings::AddressError,
 };
 
 /// A running node. Clones are cheap, and control the same node.

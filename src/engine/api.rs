@@ -50,7 +50,6 @@ pub(crate) mod transfers;
 mod tunnels;
 pub(crate) mod typed;
 mod unpacking;
-mod values;
 pub(crate) mod walk;
 
 use std::{
@@ -87,7 +86,6 @@ pub(crate) use self::{
     requests::{Queued, Request, Submission},
     transfers::{Pace, UploadDetails, obstacle},
     tunnels::{Calls, Failure, Login, Reason, Session},
-    values::id_in_batch,
 };
 pub(crate) use self::{
     command::Earlier,
@@ -98,17 +96,15 @@ pub(crate) use self::{
     event::{Departure, Event},
     refusal::Refusal,
 };
-use self::{internal::InternalRequest, large::Prepared};
-use crate::{
-    base::{
-        faults::FaultList,
-        features,
-        model::{Nick, Room, leaf::LeafRoom, space::BrokerStorage},
-        on_thread,
-        store::{StateFile, Written},
-    },
-    engine::limits::CONTROL_EVENT_BYTES,
+use warren_base::{
+    faults::FaultList,
+    on_thread,
+    store::{StateFile, Written},
 };
+use warren_model::{Nick, Room, features, leaf::LeafRoom, space::BrokerStorage};
+
+use self::{internal::InternalRequest, large::Prepared};
+use crate::engine::limits::CONTROL_EVENT_BYTES;
 
 /// The channel for the answer to a command.
 pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
@@ -169,7 +165,7 @@ impl Handle {
                 snapshots,
                 event_bus,
                 changes,
-                faults: crate::base::fault_list(),
+                faults: warren_model::redaction::fault_list(),
                 is_operator: false,
                 may_grant: false,
                 is_limited: false,

@@ -1,6 +1,6 @@
 //! Stores large payloads (blobs), and transfers them between peers.
 //!
-//! A *large payload* does not fit into a message, which carries only a [reference](crate::base::model::large)
+//! A *large payload* does not fit into a message, which carries only a [reference](warren_model::large)
 //! to it. Each member pulls the payload from one peer at a time, within its budget ([`cache`]), and so does
 //! each keeper. So a large payload enters each node once, and stays available when its author has left.
 //!
@@ -33,6 +33,11 @@ use libp2p::{PeerId, Stream};
 use smol::future;
 
 pub(crate) use self::disk::is_intact_file;
+use warren_base::{faults::FaultList, memory::Share, store::Retry};
+use warren_gossip::internal::{Router, TopicId};
+use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId};
+use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams};
+
 use self::{
     cache::{ATTACHMENT_BIT, Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},
@@ -43,22 +48,10 @@ use self::{
     storing::PendingPayload,
     surveys::Surveys,
 };
-use crate::{
-    base::{
-        faults::FaultList,
-        memory::Share,
-        model::{Room, cursor::author_of, dating::Steady, large::PayloadId},
-        store::Retry,
-    },
-    engine::{
-        api::{Answer, LargePayload, Refusal, Storage, reply},
-        limits::LARGE_BYTES,
-        rooms::{Claim, Reference, Referrer, Rooms},
-    },
-    net::{
-        gossip::{Router, TopicId},
-        protocols::{Caller, Protocol, StreamEvent, Streams},
-    },
+use crate::engine::{
+    api::{Answer, LargePayload, Refusal, Storage, reply},
+    limits::LARGE_BYTES,
+    rooms::{Claim, Reference, Referrer, Rooms},
 };
 
 /// Maximum number of retained messages with the same large payload that are tracked to keep it from being
@@ -389,7 +382,7 @@ impl Blobs {
 
     /// Counts a client's value that was refused for being larger than [`Self::max_large_payload_bytes`].
     pub(crate) fn on_refused(&mut self, now: Instant) {
-        self.losses.add(crate::base::metrics::PayloadLoss::Refused);
+        self.losses.add(warren_model::metrics::PayloadLoss::Refused);
         self.due = Some(now);
     }
 

@@ -16,14 +16,13 @@ mod known;
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::faults::FaultList;
+use warren_model::profile::Profile;
 
 use self::{availability::Availability, failures::Failures, known::KnownBoards};
-use crate::{
-    base::{faults::FaultList, model::profile::Profile},
-    engine::{
-        api::boards::BoardEvent,
-        settings::{Kept, jobs::TimeLimits},
-    },
+use crate::engine::{
+    api::boards::BoardEvent,
+    settings::{Kept, jobs::TimeLimits},
 };
 
 /// How long a board still counts as busy after a job. nextest starts a job for each test, and the gaps between

@@ -6,19 +6,22 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{faults::FaultList, store::StateFile};
+use warren_model::{
+    Nick, PeerName,
+    dating::Steady,
+    features,
+    limits::NICK_BYTES,
+    relation::{Relation, With},
+};
+use warren_net::internal::{
+    connections::address_book::{Book, Source},
+    limits::ADDRESS_BYTES,
+    scope,
+};
 
 use crate::{
-    base::{
-        faults::FaultList,
-        features, logs,
-        model::{
-            Nick, PeerName,
-            dating::Steady,
-            limits::NICK_BYTES,
-            relation::{Relation, With},
-        },
-        store::StateFile,
-    },
+    base::logs,
     engine::{
         api::Refusal,
         limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
@@ -28,11 +31,6 @@ use crate::{
             expiry::{Expiry, Reading},
             naming::{Naming, Validity},
         },
-    },
-    net::{
-        connections::address_book::{Book, Source},
-        limits::ADDRESS_BYTES,
-        scope,
     },
 };
 
@@ -456,8 +454,9 @@ impl Paired {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::nick;
+
     use super::*;
-    use crate::tests::nick;
 
     #[test]
     fn a_name_is_bound_to_one_key() {

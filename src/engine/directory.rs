@@ -32,19 +32,15 @@ use libp2p::PeerId;
 
 use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::seen::{Seen, SeenPeer};
-use crate::{
-    base::{
-        features,
-        model::{MuteError, Nick, PeerName, PeerNameError, Room},
+use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features};
+
+use crate::engine::{
+    api::{
+        Refusal,
+        roster::{Device, LeafState, Roster},
     },
-    engine::{
-        api::{
-            Refusal,
-            roster::{Device, LeafState, Roster},
-        },
-        rooms::Rooms,
-        settings::{contacts::ContactList, naming::Naming},
-    },
+    rooms::Rooms,
+    settings::{contacts::ContactList, naming::Naming},
 };
 
 /// A temporary view of everything that a node knows about the names of peers.
@@ -584,12 +580,10 @@ mod tests {
     use std::{sync::Arc, time::Instant};
 
     use libp2p::identity::Keypair;
+    use warren_net::internal::protocols::{Streams, streams::Behaviour};
 
     use super::{leaves::LeafEntry, *};
-    use crate::{
-        engine::{api::EventBus, rooms::Settings},
-        net::protocols::{Streams, streams::Behaviour},
-    };
+    use crate::engine::{api::EventBus, rooms::Settings};
 
     struct NoLeaves;
 

@@ -46,15 +46,17 @@ pub(crate) use self::{
     registry::Registry,
     uplink::{Uplink, hub_of},
 };
+use warren_base::{faults::FaultList, timeout::io_timeout};
+use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams, frame};
+
 use self::{
     pump::{Input, Pumps},
     storing::{Call, HeldCalls},
     wire::Greeting,
 };
 use crate::{
-    base::{faults::FaultList, files, logs, timeout::io_timeout},
+    base::{files, logs},
     engine::{api::Handle, rooms::Rooms, settings::Kept},
-    net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
 /// Maximum number of greetings that a hub reads at once. Each takes one round trip.

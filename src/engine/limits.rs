@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::net::{
+use warren_net::internal::{
     connections::limits::{DELIVERY_PING, SAVED_ADDRESSES},
     discovery::kademlia::limits::DHT_RECORD_TTL,
 };
@@ -67,9 +67,6 @@ pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 /// half of them are read.
 pub(crate) const FEED_BYTES: usize = 128 * 1024;
 
-/// Maximum number of addresses in a member's presence announcement.
-pub(crate) const PRESENCE_ADDRESSES: usize = 8;
-
 /// Maximum value of `--keep-bytes`, which is the size of the remembered messages of all rooms.
 pub(crate) const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 
@@ -83,16 +80,6 @@ pub(crate) const MAIL_CONTACTS: usize = 256;
 
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
 pub(crate) const MAILBOX_OWNERS: usize = 8;
-
-/// Maximum number of members and invitations of one room for which a node publishes address records in the
-/// mainline DHT, and of peers that it looks up there by their IDs. Each record is written once an hour, which
-/// costs 0.6 MB a day.
-pub(crate) const RELATIONS: usize = 12;
-
-/// Minimum number of other members from which a private room has a shared slot in the mainline DHT: one item
-/// into which all members write their address records. With fewer members, reading the record of each is just
-/// as quick.
-pub(crate) const SHARED_SLOT_MIN_MEMBERS: usize = 2;
 
 /// Maximum number of open invitations and keepers of a private room. A keeper stores the room's history but
 /// cannot read it.
@@ -155,11 +142,6 @@ pub(crate) const DHT_STEADY: Duration = Duration::from_secs(120);
 ///
 /// This is how long a room may stay split in two parts that do not know of each other.
 pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
-
-/// Maximum number of queries for rooms that start in a burst. Each opens up to two streams to a peer. In a
-/// small DHT they all go to one peer and finish at once, and that peer closes the connection beyond
-/// `STREAM_BURST` streams.
-pub(crate) const DHT_QUERY_BURST: u32 = 12;
 
 const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs());
 

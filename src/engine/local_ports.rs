@@ -37,13 +37,11 @@ pub(crate) use self::{
     processes::JOB_INIT_ARGUMENT,
     socket_table::{canonical, user_of_client},
 };
-use crate::{
-    base::{
-        features::{EXEC, Optional},
-        logs,
-    },
-    net::transport::readiness::PolledSocket,
-};
+use warren_base::optional::Optional;
+use warren_model::features::EXEC;
+use warren_net::internal::transport::readiness::PolledSocket;
+
+use crate::base::logs;
 
 /// Minimum interval between two log lines about the refusals of one port.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);

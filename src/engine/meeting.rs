@@ -4,7 +4,7 @@
 //! A *slot* is one mutable item of the DHT, identified by a public key. A node calls a peer by writing a
 //! record that asks for an answer.
 //!
-//! For each shared secret, or [`Relation`](crate::base::model::relation::Relation), a node publishes an
+//! For each shared secret, or [`Relation`](warren_model::relation::Relation), a node publishes an
 //! [address record](peer_record) in a slot of the DHT. The record names the node's *signalling slot*, a
 //! random slot into which callers write their own records. So a waiting node polls one slot, however many
 //! peers it waits for. [`schedule`] decides when to read and write slots, and `node/meeting.rs` decides which
@@ -38,18 +38,15 @@ pub(crate) use self::{
     peer_record::{AddressInfo, open_secret},
     schedule::{MeetingTarget, PunchRequest, Want},
 };
-pub(crate) use crate::net::discovery::mainline::Event;
-use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        model::{Room, relation::Relation},
-    },
-    engine::{limits::RELATIONS, room_members::RoomMembers},
-    net::{
-        discovery::mainline::{Mainline, Slot},
-        nat::hole_punch::udp::Nat,
-    },
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::{Room, limits::RELATIONS, relation::Relation};
+pub(crate) use warren_net::internal::discovery::mainline::Event;
+use warren_net::internal::{
+    discovery::mainline::{Mainline, Slot},
+    nat::hole_punch::udp::Nat,
 };
+
+use crate::engine::room_members::RoomMembers;
 
 /// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);

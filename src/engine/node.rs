@@ -59,6 +59,15 @@ use std::{
 use futures::{FutureExt, StreamExt};
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
+use warren_base::{accounts::Account, faults::FaultList, optional::Optional, task};
+use warren_model::{Nick, PeerName, Room, features, metrics::Metrics};
+use warren_net::internal::{
+    nat::Traversal,
+    protocols::{Streams, streams},
+    relay::limits::NEGOTIATING_STREAMS,
+    scope::peer_of,
+    transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
+};
 
 use self::{
     behaviour::Behaviour,
@@ -85,15 +94,7 @@ use self::{
     waiting::{LoopEvent, Wakers},
 };
 use crate::{
-    base::{
-        accounts::Account,
-        faults::FaultList,
-        features::{self, Optional},
-        logs,
-        metrics::Metrics,
-        model::{Nick, PeerName, Room},
-        task,
-    },
+    base::logs,
     engine::{
         api::{Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
         meeting::Meeting,
@@ -102,13 +103,6 @@ use crate::{
         room_members::RoomMembers,
         settings::Config,
         tunnels::{Tunnels, forwards::Forwards},
-    },
-    net::{
-        nat::Traversal,
-        protocols::{Streams, streams},
-        relay::limits::NEGOTIATING_STREAMS,
-        scope::peer_of,
-        transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
     },
 };
 

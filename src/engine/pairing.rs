@@ -22,30 +22,22 @@ use std::{
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
+use warren_base::{delay::Delay, flat::FlatMap, random, store::Written, timeout::io_timeout};
+use warren_model::{
+    Room,
+    code::Code,
+    invitation::terms::InvitationId,
+    relation::{Relation, With},
+};
+use warren_net::internal::{
+    discovery::kademlia::Contact,
+    protocols::{Protocol, StreamEvent, Streams},
+};
 
 use self::wire::{LocalEnd, Met, PROTOCOL};
-use crate::{
-    base::{
-        delay::Delay,
-        flat::FlatMap,
-        model::{
-            Room,
-            code::Code,
-            invitation::terms::InvitationId,
-            relation::{Relation, With},
-        },
-        random,
-        store::Written,
-        timeout::io_timeout,
-    },
-    engine::{
-        api::{PairOutcome, PairRequest, Refusal},
-        peering::limits::CANDIDATES,
-    },
-    net::{
-        discovery::kademlia::Contact,
-        protocols::{Protocol, StreamEvent, Streams},
-    },
+use crate::engine::{
+    api::{PairOutcome, PairRequest, Refusal},
+    peering::limits::CANDIDATES,
 };
 
 /// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.

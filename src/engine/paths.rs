@@ -38,6 +38,21 @@ use libp2p::{
     },
 };
 use smol::future;
+use warren_model::features;
+use warren_net::internal::{
+    connections::{dial_error::describe, upkeep::PING},
+    named_hosts::NamedHost,
+    protocols::{Protocol, StreamEvent, Streams},
+    resolved::ResolvedNames,
+    scope,
+    server_name::ServerName,
+    transport::{
+        Outbound, Side, TransportSet,
+        gauge::{PathReport, PathReports},
+        handshakes::Handshakes,
+        tcp,
+    },
+};
 
 use self::{
     absences::Absences,
@@ -48,24 +63,10 @@ use self::{
     trial::Verdict,
 };
 use crate::{
-    base::{features, logs},
+    base::logs,
     engine::{
         peering::{Connections, Network},
         settings::contacts::ContactList,
-    },
-    net::{
-        connections::{dial_error::describe, upkeep::PING},
-        named_hosts::NamedHost,
-        protocols::{Protocol, StreamEvent, Streams},
-        resolved::ResolvedNames,
-        scope,
-        server_name::ServerName,
-        transport::{
-            Outbound, Side, TransportSet,
-            gauge::{PathReport, PathReports},
-            handshakes::Handshakes,
-            tcp,
-        },
     },
 };
 

@@ -28,31 +28,34 @@ use libp2p::{
 use smol::future;
 
 pub(crate) use self::settings::Settings;
+use warren_base::rate_limit::Bucket;
+use warren_model::{Room, features};
+use warren_net::internal::{
+    connections::{
+        address_book::{Book, Source, store::Store},
+        bootstrap::BootstrapPeers,
+        checks::{Checked, Checks, NetworkWatch},
+        limits::{CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
+        same_key::{self, SameKey},
+        table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
+    },
+    discovery::hearsay::Hearsay,
+    introduction::Introduction,
+    protocols::Streams,
+    relay,
+    resolved::Resolution,
+    scope::{self, Networks, Prefix, peer_of},
+    server_name::ServerName,
+    transport::{Carriers, Outbound, arrivals::Arrivals, egress, tcp},
+};
+
 use self::{
     candidates::{Candidates, ConnectionView},
     expected::{ExpectedBecause, ExpectedPeers},
 };
 use crate::{
-    base::{features, logs, model::Room, rate_limit::Bucket},
+    base::logs,
     engine::room_members::{HISTORY_PROTOCOL, RoomEvent, RoomMembers},
-    net::{
-        connections::{
-            address_book::{Book, Source, store::Store},
-            bootstrap::BootstrapPeers,
-            checks::{Checked, Checks, NetworkWatch},
-            limits::{CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
-            same_key::{self, SameKey},
-            table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
-        },
-        discovery::hearsay::Hearsay,
-        introduction::Introduction,
-        protocols::Streams,
-        relay,
-        resolved::Resolution,
-        scope::{self, Networks, Prefix, peer_of},
-        server_name::ServerName,
-        transport::{Carriers, Outbound, arrivals::Arrivals, egress, tcp},
-    },
 };
 
 /// The connection manager's access to the swarm.

@@ -22,24 +22,22 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
+use warren_base::{delay::Delay, descriptors::Caller, memory};
+use warren_net::internal::{
+    limits::{PENDING_INBOUND, PENDING_OUTBOUND},
+    relay::limits::CONNECTIONS,
+    transport::{limits::TCP_ACCEPT_PAUSE, readiness::PolledSocket},
+};
 
 use self::{
     senders::Sender,
     udp::{Origin, UdpPort},
 };
-use crate::{
-    base::{delay::Delay, descriptors::Caller, memory},
-    engine::{
-        api::{Answer, OpenChannel, Refusal},
-        limits,
-        local_ports::GuardedSocket,
-        settings::{Port, Service},
-    },
-    net::{
-        limits::{PENDING_INBOUND, PENDING_OUTBOUND},
-        relay::limits::CONNECTIONS,
-        transport::{limits::TCP_ACCEPT_PAUSE, readiness::PolledSocket},
-    },
+use crate::engine::{
+    api::{Answer, OpenChannel, Refusal},
+    limits,
+    local_ports::GuardedSocket,
+    settings::{Port, Service},
 };
 
 /// The limit of open files to which a node raises its own. It allows a few tunnels with `TUNNEL_PLACES`
@@ -348,7 +346,7 @@ mod tests {
         port.addr.set_port(0);
         let sockets = bind(&mut port, false).expect("binds");
         let mut listeners =
-            Listener::all(sockets, crate::tests::peer(1), &Service::Port(port)).expect("polled");
+            Listener::all(sockets, warren_base::testing::peer(1), &Service::Port(port)).expect("polled");
         let senders = Vec::from_iter(
             (0..limits::TUNNEL_CALLS + 3).map(|_| UdpSocket::bind("127.0.0.1:0").expect("binds")),
         );

@@ -34,17 +34,15 @@ use smol::{
     lock::{Semaphore, SemaphoreGuard},
 };
 use socket2::Socket;
+use warren_base::{delay::Delay, timeout::timeout};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use self::socks::Code;
-use crate::{
-    base::{delay::Delay, timeout::timeout},
-    engine::{
-        api::{Answer, Command, Failure, ForwardCommand, Handle, OpenChannel, Reason, Refusal},
-        local_ports::{canonical, user_of_client},
-        ports::{self, Listener},
-        settings::{Audience, Port, Service, lan_service::LanService},
-    },
-    net::transport::readiness::PolledSocket,
+use crate::engine::{
+    api::{Answer, Command, Failure, ForwardCommand, Handle, OpenChannel, Reason, Refusal},
+    local_ports::{canonical, user_of_client},
+    ports::{self, Listener},
+    settings::{Audience, Port, Service, lan_service::LanService},
 };
 
 /// Time for a client to send its request, and for the router to send its networks. Browsers connect ahead of

@@ -26,16 +26,15 @@ use std::{
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture};
 use libp2p::{PeerId, Stream, StreamProtocol};
+use warren_base::{delay::Delay, flat::FlatSet, timeout::timeout};
+use warren_model::OfflineAfter;
+use warren_net::internal::{
+    connections::upkeep::{PING, ping_once},
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+};
 
 use self::patience::Patience;
-use crate::{
-    base::{delay::Delay, flat::FlatSet, model::OfflineAfter, timeout::timeout},
-    engine::rooms::Rooms,
-    net::{
-        connections::upkeep::{PING, ping_once},
-        protocols::{Caller, Protocol, StreamEvent, Streams},
-    },
-};
+use crate::engine::rooms::Rooms;
 
 /// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which
 /// the first is replaced.

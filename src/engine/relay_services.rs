@@ -7,26 +7,23 @@ use std::time::Instant;
 
 use futures::FutureExt;
 use smol::future;
-
-use crate::{
-    base::faults::{FaultList, Kind, faults},
-    net::{
-        connections::table::ConnectionTable,
-        nat::autonat::{
-            AutoNat,
-            server::DialPolicy,
-            v1::{self, DialBackError},
-        },
-        protocols::{
-            Streams,
-            responder::{Request, Responder},
-        },
-        relay::{
-            RelayLimits, limits,
-            rendezvous::{self, RendezvousPoint},
-        },
-        scope::{self, Networks},
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_net::internal::{
+    connections::table::ConnectionTable,
+    nat::autonat::{
+        AutoNat,
+        server::DialPolicy,
+        v1::{self, DialBackError},
     },
+    protocols::{
+        Streams,
+        responder::{Request, Responder},
+    },
+    relay::{
+        RelayLimits, limits,
+        rendezvous::{self, RendezvousPoint},
+    },
+    scope::{self, Networks},
 };
 
 /// The kinds of requests that a relay can refuse, as the metrics name them.

@@ -10,12 +10,11 @@
 //! ```
 
 use libp2p::PeerId;
-
-use crate::base::{
+use warren_base::{
     flat::{FlatMap, FlatSet},
-    model::{PeerName, Timestamp, limits::PEER_ID_CHARS},
     text_input,
 };
+use warren_model::{PeerName, Timestamp, limits::PEER_ID_CHARS};
 
 /// The name of the state file.
 pub(crate) const FILE: &str = "removed";

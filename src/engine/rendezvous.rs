@@ -10,22 +10,23 @@
 use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
-
-use crate::{
-    base::{
-        backoff::{self, Backoff},
-        model::{Room, limits::ROOMS},
-        rate_limit::{Bucket, Rate},
-    },
-    engine::{limits, pairing::limits::PAIRINGS},
-    net::{
-        discovery::{
-            dht_query::{DhtQuery, RoomKey},
-            kademlia::limits::DHT_QUERIES,
-        },
-        transport::limits::STREAM_INTERVAL,
-    },
+use warren_base::{
+    backoff::{self, Backoff},
+    rate_limit::{Bucket, Rate},
 };
+use warren_model::{
+    Room,
+    limits::{DHT_QUERY_BURST, ROOMS},
+};
+use warren_net::internal::{
+    discovery::{
+        dht_query::{DhtQuery, RoomKey},
+        kademlia::limits::DHT_QUERIES,
+    },
+    transport::limits::STREAM_INTERVAL,
+};
+
+use crate::engine::{limits, pairing::limits::PAIRINGS};
 
 /// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if this node knows only one DHT node and has
 /// a reservation at a relay, which is then presumably that node.
@@ -44,7 +45,7 @@ const DHT_RETRY_MOST: Duration = limits::DHT_LOOKUP_FIRST.saturating_mul(4);
 const JITTER_SHARE: f64 = 0.2;
 
 /// Rate limit for the queries of all rooms together.
-const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
+const PACE: Rate = Rate { burst: DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
 
 /// Minimum interval between the announcements of a node whose addresses have changed.
 ///
@@ -373,11 +374,11 @@ impl Rendezvous {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::hex;
+    use warren_model::testing::room;
+    use warren_net::internal::discovery::kademlia::limits::DHT_PROVIDE_DELAY;
+
     use super::*;
-    use crate::{
-        net::discovery::kademlia::limits::DHT_PROVIDE_DELAY,
-        tests::{hex, room},
-    };
 
     fn joined(names: &[&str], now: Instant) -> Rendezvous {
         let mut rendezvous = Rendezvous::new(0.5);

@@ -29,12 +29,11 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 pub(crate) use self::stream::{KeptStreams, Order, RequestStream};
-use crate::{
-    base::{backoff::Backoff, delay::Delay},
-    engine::{
-        api::{Handle, Reason},
-        settings::Service,
-    },
+use warren_base::{backoff::Backoff, delay::Delay};
+
+use crate::engine::{
+    api::{Handle, Reason},
+    settings::Service,
 };
 
 /// Maximum size of a request or a response. Larger data should be sent as a file.

@@ -4,13 +4,11 @@
 //! [`RoomMembers`], and the node passes them each [`RoomEvent`].
 
 use libp2p::{Multiaddr, PeerId, StreamProtocol};
+use warren_model::{Nick, Room, relation::Relation};
 
-use crate::{
-    base::model::{Nick, Room, relation::Relation},
-    engine::settings::{
-        Grantee,
-        naming::{Naming, Validity},
-    },
+use crate::engine::settings::{
+    Grantee,
+    naming::{Naming, Validity},
 };
 
 /// The protocol by which neighbours compare their histories. A peer that offers it recovers the messages

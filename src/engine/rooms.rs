@@ -1,4 +1,4 @@
-//! Rooms: named groups whose members all receive each other's messages over [`crate::net::gossip`].
+//! Rooms: named groups whose members all receive each other's messages over [`warren_gossip::internal`].
 //!
 //! Each message travels in a signed [`envelope`], with a timestamp from its author's [`clock`]. A receiver
 //! drops repeated messages with the [`replay`] filter, restores each author's [`order`], and keeps a
@@ -6,12 +6,10 @@
 //! [`private`] rooms add encryption, and [`plain`] rooms use a format that other libp2p programs understand.
 //! [`Rooms`] combines these parts, and is driven by the node's event loop.
 
-mod abridging;
 mod authors;
 mod border;
 pub(crate) mod clock;
 pub(crate) mod endings;
-pub(crate) mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod history;
@@ -24,19 +22,14 @@ pub(crate) mod order;
 mod outbox;
 pub(crate) mod plain;
 pub(crate) mod private;
-mod provenance;
 pub(crate) mod replay;
-pub(crate) mod series;
 mod service;
 mod settings;
-mod signature;
-mod weak_key;
 
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::{link_progress::LinkProgress, unreadable::Summary as MissingMessages},
-    provenance::{Epoch, Source},
     service::{
         Arrival, Intent, Outcome, Progress,
         bridge::{Bridge, BridgedMessage, FarEnd, Read},

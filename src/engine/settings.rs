@@ -52,25 +52,20 @@ pub(crate) use self::{
     mqtt::MqttFiles,
     state::{home_state_dir, user_file, user_file_path, usual_state_dir},
 };
-use crate::{
-    base::{
-        faults::FaultList,
-        features,
-        logs::LogConfig,
-        model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret},
-    },
-    net::{
-        discovery::dht_query::DhtNetwork,
-        relay::settings::RelayLimits,
-        scope::Prefix,
-        server_name::ServerName,
-        transport::{TransportSet, proxy::Proxy},
-    },
-};
-
 use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::faults::FaultList;
+use warren_model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret, features};
+use warren_net::internal::{
+    discovery::dht_query::DhtNetwork,
+    relay::settings::RelayLimits,
+    scope::Prefix,
+    server_name::ServerName,
+    transport::{TransportSet, proxy::Proxy},
+};
+
+use crate::base::logs::LogConfig;
 
 /// Where a node's key comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,15 +9,19 @@ pub(crate) mod token_permissions;
 use std::{fs, io, path::Path, time::Duration};
 
 use libp2p::identity::Keypair;
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    store::{self, Disk, InUse, Watch},
+};
+use warren_model::{
+    features,
+    identity::{self, IdentityError},
+};
 
 use crate::{
     base::{
-        faults::{FaultList, Kind, faults},
-        features,
         files::{self, durable::dir_of},
-        identity::{self, IdentityError},
         logs,
-        store::{self, Disk, InUse, Watch},
     },
     engine::settings::{Config, IdentitySource, Kept, name_notes::NameNotes},
 };

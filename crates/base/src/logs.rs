@@ -52,3 +52,11 @@ pub fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
         .line(Some(caller.line()));
     log::logger().log(&record.args(text).build());
 }
+
+/// The target of the lines about who may use this node, and who does.
+pub const ACCESS: &str = "warren::access";
+
+/// Logs a pairing, a change of permissions, a connection or a refusal.
+pub fn access(text: fmt::Arguments<'_>) {
+    write(Level::Info, &ACCESS, text);
+}

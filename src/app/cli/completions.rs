@@ -3,6 +3,8 @@
 //! The scripts for the shells contain no commands or options. They call `warren completions --after WORDS`,
 //! and [`proposals`] answers from the [`Grammar`].
 
+use warren_model::features;
+
 use super::{
     grammar::Grammar,
     help::brief,
@@ -10,7 +12,6 @@ use super::{
     spec::{Mode, Spec},
     subcommands::Completions,
 };
-use crate::base::features;
 
 /// Why no completion script can be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

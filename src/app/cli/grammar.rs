@@ -3,11 +3,12 @@
 //! `reader.rs` parses a command line by a [`Grammar`], and `help.rs` and `completions.rs` describe it to the
 //! user. The macro `arguments!` declares a grammar together with the struct that holds the parsed values.
 
+use warren_model::{features::Feature, spelling::edit_distance};
+
 use super::{
     parser::{NO_OPTIONS, Parser},
     spec::{Field, Mode, Spec},
 };
-use crate::base::{features::Feature, model::spelling::edit_distance};
 
 /// The syntax of a subcommand, or of the program itself, whose `name` is empty.
 #[derive(Clone, Copy)]

@@ -5,12 +5,12 @@
 //! options, and points to `--help-all`.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
+use warren_model::features;
 
 use super::{
     grammar::{Grammar, Group},
     spec::{Spec, Times},
 };
-use crate::base::features;
 
 /// The column at which descriptions begin.
 const DESCRIPTION_COLUMN: usize = 26;

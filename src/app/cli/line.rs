@@ -2,16 +2,15 @@
 //!
 //! A line has a name and a value, separated by blanks, `=` or `:`, and may end with a comment.
 
+use warren_base::{spelling::keyword, text_input::cut_comment};
+use warren_model::redaction::hide_keys;
+
 use super::{
     Exit,
     grammar::Values,
     options::node_grammar,
     spec::{Mode, Times},
     table::{NodeOptions, TABLE},
-};
-use crate::base::{
-    model::{redaction::hide_keys, spelling::keyword},
-    text_input::cut_comment,
 };
 
 /// The rows of a switch and of its opposite, such as `remember` and `no-remember`. Either may not exist.

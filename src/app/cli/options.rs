@@ -5,12 +5,14 @@
 //!
 //! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`.
 
+use warren_model::features;
+
 use super::{
     grammar::{Grammar, Values, fill, subcommand},
     spec::{Mode, Needs},
     table::{NodeOptions, PARSER, TABLE},
 };
-use crate::{base::features, engine::settings::error::NotBuilt};
+use crate::engine::settings::error::NotBuilt;
 
 /// Returns the grammar of `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {

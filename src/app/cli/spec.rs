@@ -3,8 +3,10 @@
 //! A row starts with [`switch`], [`value`] or [`operand`], and is refined by the `const` methods of [`Spec`].
 //! [`Field`] stores the parsed values in the fields of a struct.
 
+use warren_base::spelling;
+use warren_model::features::Feature;
+
 use super::path::path;
-use crate::base::{features::Feature, model::spelling};
 
 /// The subcommand that runs a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,12 +3,13 @@
 //! The doc comments inside `arguments!` are the help texts. The fields hold the words as the user gave them.
 //! The subcommands of `warren ctl` are declared in `frontend/commands/table.rs` instead.
 
+use warren_model::features;
+
 use super::{
     grammar::{Group, arguments, subcommand},
     parser::parser,
     spec::{operand, switch, value},
 };
-use crate::base::features;
 
 /// Like `arguments!`, for a command that uses a node. `..NODE_OPTIONS;` expands to the options that select the
 /// running node, and `..PEER_OPTIONS;` to those by which a node that the command runs itself finds peers.

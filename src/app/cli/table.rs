@@ -3,11 +3,13 @@
 //! The doc comments are the help texts. `spec.rs` explains the methods in a row, and `options.rs` interprets
 //! the table.
 
+use warren_model::features;
+
 use super::{
     parser::{options, parser},
     spec::{Field, Mode, Spec, switch, value},
 };
-use crate::{base::features, engine::settings::common::CommonSettings};
+use crate::engine::settings::common::CommonSettings;
 
 options! {
     ["Common options"]

@@ -1,5 +1,6 @@
+use warren_model::features;
+
 use super::*;
-use crate::base::features;
 
 /// Parses one line of a configuration file.
 fn parse_line(mode: Mode, line: &str) -> Result<NodeOptions, String> {

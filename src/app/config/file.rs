@@ -6,20 +6,19 @@ use std::{
     sync::OnceLock,
 };
 
+use warren_base::{
+    store,
+    text_input::{self, entries, without_comment},
+};
+use warren_model::{Room, features, limits::ROOM_NAME_BYTES};
+
 use super::check;
 use crate::{
     app::{
         cli::{Line, Mode, NodeOptions, Values},
         limits,
     },
-    base::{
-        features,
-        files::os_text,
-        model::{Room, limits::ROOM_NAME_BYTES},
-        standard_streams::print_error,
-        store,
-        text_input::{self, entries, without_comment},
-    },
+    base::{files::os_text, standard_streams::print_error},
     engine::{
         backup::places::OptionFiles,
         settings::{ConfigError, rooms::named_rooms},

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use warren_model::{features, spelling};
+
 use crate::{
     app::cli::NodeOptions,
-    base::{features, model::spelling},
     engine::settings::{ConfigError, jobs::TimeLimits},
 };
 

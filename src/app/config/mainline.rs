@@ -1,10 +1,12 @@
 //! Validates `--mainline` and `--mainline-node`, the options for BitTorrent's mainline DHT.
 
+use warren_base::spelling;
+use warren_model::features;
+use warren_net::internal::{connections::limits, server_name::ServerName};
+
 use crate::{
     app::cli::NodeOptions,
-    base::{features, model::spelling},
     engine::settings::{ConfigError, at_most, mainline::MainlineConfig},
-    net::{connections::limits, server_name::ServerName},
 };
 
 /// Parses a value of `--mainline-node`. The port is required, because the DHT has no standard port.

@@ -1,8 +1,9 @@
 //! Validates the options of the MQTT server, and reads the files that they name.
 
+use warren_model::{Room, features};
+
 use crate::{
     app::cli::NodeOptions,
-    base::{features, model::Room},
     engine::settings::{
         ConfigError,
         mqtt::{MqttConfig, MqttPaths, access::MqttFiles},

@@ -4,15 +4,13 @@
 //! running node change.
 
 use libp2p::PeerId;
+use warren_base::store;
+use warren_model::{features, leaf::HUB, spelling};
 
 use super::identity_source;
 use crate::{
     app::cli::NodeOptions,
-    base::{
-        features, logs,
-        model::{leaf::HUB, spelling},
-        store,
-    },
+    base::logs,
     engine::{
         contacts::CONTACTS_FILE_BYTES,
         leaves::hub_of,

@@ -3,17 +3,20 @@
 
 use std::time::Duration;
 
+use libp2p::{Multiaddr, multiaddr::Protocol};
+use warren_base::memory::machine::Machine;
+use warren_model::{features, spelling};
+use warren_net::internal::relay::{RelayLimits, limits};
+
 use super::{check_node, number};
 use crate::{
     app::cli,
-    base::{features, memory::machine::Machine, model::spelling, standard_streams::print_error},
+    base::standard_streams::print_error,
     engine::{
         ports,
         settings::{Config, ConfigError, addresses},
     },
-    net::relay::{RelayLimits, limits},
 };
-use libp2p::{Multiaddr, multiaddr::Protocol};
 
 /// The default port of `warren relay`, which most libp2p programs use too.
 pub(crate) const RELAY_PORT: u16 = spelling::PEER_PORT;

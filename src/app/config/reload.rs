@@ -5,10 +5,12 @@ mod permissions;
 
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
+use warren_model::features;
+
 use super::{file, names};
 use crate::{
     app::cli::{Needs, NodeOptions},
-    base::{features, files::os_text},
+    base::files::os_text,
     engine::{
         backup::places::OptionFiles,
         settings::{

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use libp2p::{Multiaddr, identity::Keypair};
+use warren_model::identity;
+use warren_net::internal::{nat::limits, server_name::ServerName, transport::TransportSet};
 
 use super::{identity_source, number, stun_servers};
 use crate::{
     app::cli,
-    base::identity,
     engine::settings::{
         IdentitySource, addresses::addresses, at_most, error::ConfigError, path, transports::everywhere,
     },
-    net::{nat::limits, server_name::ServerName, transport::TransportSet},
 };
 
 /// The validated options of `warren id`.

@@ -1,8 +1,9 @@
 //! Options in ordinary spellings give the configuration of the clean ones.
 
+use warren_model::Room;
+
 use crate::{
     app::cli::{Mode, NodeOptions, node_grammar},
-    base::model::Room,
     engine::settings::Config,
 };
 
@@ -83,7 +84,7 @@ fn an_ambiguous_value_is_quoted_with_what_to_write() {
 #[test]
 fn a_host_name_in_a_file_finds_the_address_of_the_page_in_another_line() {
     let hosts = |text: &str| {
-        crate::net::fuzzing::with_file("conf", text.as_bytes(), |dir| {
+        warren_net::internal::fuzzing::with_file("conf", text.as_bytes(), |dir| {
             let config = Some(dir.join("conf").display().to_string());
             let read = Config::new(NodeOptions { config, ..NodeOptions::new(Mode::Run) });
             read.map(|config| config.web_hosts.len()).map_err(|e| e.to_string())

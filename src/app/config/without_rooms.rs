@@ -2,9 +2,10 @@
 //!
 //! An error would lock out an owner who changes the build through the node. So the node reports a fault.
 
+use warren_model::features;
+
 use crate::{
     app::cli::NodeOptions,
-    base::features,
     engine::settings::{Grantee, grantee::rule_parts},
 };
 

@@ -29,6 +29,8 @@ mod usage;
 use tinyjson::JsonValue;
 
 pub(crate) use self::row::Row;
+use warren_model::{Content, Room, features, redaction::excerpt};
+
 use self::table::TABLE;
 use super::{
     display::View,
@@ -38,10 +40,6 @@ use super::{
 };
 use crate::{
     app::cli::{Grammar, Spec, Values},
-    base::{
-        features,
-        model::{Content, Room, redaction::excerpt},
-    },
     engine::api::{Answer, Command, Handle, Refusal},
 };
 

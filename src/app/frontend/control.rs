@@ -31,20 +31,24 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 pub(crate) use self::clients::serve_client;
 pub(super) use self::clients::{refuse, serve_operator};
+use warren_base::{
+    delay::Delay,
+    descriptors::Caller,
+    faults::{FaultList, Kind, faults},
+    on_thread, store,
+    timeout::timeout,
+};
+use warren_net::internal::transport::readiness::Polled;
+
 use self::{clients::Clients, slots::Capacity};
 use super::limits;
 use crate::{
     base::{
-        delay::Delay,
-        descriptors::Caller,
-        faults::{FaultList, Kind, faults},
         files,
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
-        logs, on_thread, store,
-        timeout::timeout,
+        logs,
     },
     engine::{api::Handle, limits::MAX_CLIENTS},
-    net::transport::readiness::Polled,
 };
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle

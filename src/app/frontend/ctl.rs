@@ -72,6 +72,10 @@ use std::{
 
 use libp2p::Multiaddr;
 use tinyjson::JsonValue;
+use warren_model::{
+    InvitationError, NameError, PeerNameError, Role, Room, features, invitation::terms::Terms,
+    roster_name::RosterName, spelling,
+};
 
 use self::{
     client::{ControlClient, ReceivedLine},
@@ -89,14 +93,7 @@ use super::{
 };
 use crate::{
     app::cli::Invite,
-    base::{
-        features,
-        model::{
-            InvitationError, NameError, PeerNameError, Role, Room, invitation::terms::Terms,
-            roster_name::RosterName, spelling,
-        },
-        standard_streams::{print_error, write},
-    },
+    base::standard_streams::{print_error, write},
     engine::settings::AddressError,
 };
 

@@ -10,16 +10,15 @@ mod status;
 use tinyjson::JsonValue;
 
 pub(super) use self::status::status;
+use warren_model::{
+    features::{self, Feature},
+    leaf,
+};
+use warren_net::internal::nat::report::{Reachability, quic_addr};
+
 use super::{
     json::{self, Reading},
     local_time, mainline, qr, text,
-};
-use crate::{
-    base::{
-        features::{self, Feature},
-        model::leaf,
-    },
-    net::nat::report::{Reachability, quic_addr},
 };
 
 /// The answer to a successful command, with the context that is needed to render it.
@@ -136,7 +135,11 @@ fn author(message: &JsonValue) -> String {
 
 /// Labels the far end of a leaf's link with the node that has signed an event for it.
 fn label_via(name: &str, event: &JsonValue) -> String {
-    format!("{} (via {})", text::one_line(&text::name(name)), text::short(&event.text("peerId")))
+    format!(
+        "{} (via {})",
+        text::one_line(&warren_model::label::name(name)),
+        warren_model::label::short(&event.text("peerId"))
+    )
 }
 
 /// Returns the text of a message, or its base64 form if the payload is not text.
@@ -188,7 +191,7 @@ fn route(route: &JsonValue) -> String {
 
 /// Like [`label`], but only the end of the peer ID for a peer without a name, which is usual for a relay.
 fn name_or_id(peer: &JsonValue) -> String {
-    if peer.has("nick") { label(peer) } else { text::short(&peer.text("peerId")) }
+    if peer.has("nick") { label(peer) } else { warren_model::label::short(&peer.text("peerId")) }
 }
 
 pub(super) fn muted(view: &View<'_>) -> Vec<String> {
@@ -274,7 +277,7 @@ pub(super) fn label(peer: &JsonValue) -> String {
 
 /// Formats a peer as its full peer ID and its nickname.
 pub(super) fn peer(peer: &JsonValue) -> String {
-    format!("{} {}", peer.text("peerId"), text::name(peer.text("nick")))
+    format!("{} {}", peer.text("peerId"), warren_model::label::name(peer.text("nick")))
 }
 
 /// Lists each room with its other members. Scripts expect the bare name of a public room.
@@ -448,17 +451,18 @@ fn or_none(text: String) -> String {
 mod tests {
     use std::time::{Duration, Instant};
 
+    use warren_net::internal::{
+        named_hosts::{Health, HostError, HostKind},
+        nat::report::NatInfo,
+        outcomes::DialOutcome,
+    };
+
     use super::*;
     use crate::{
         app::frontend::commands::{self, AnswerContext},
-        base::metrics::DialOutcome,
         engine::{
             api::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},
             settings::OptionChanges,
-        },
-        net::{
-            named_hosts::{Health, HostError, HostKind},
-            nat::report::NatInfo,
         },
     };
 

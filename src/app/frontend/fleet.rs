@@ -6,10 +6,12 @@
 use std::{os::fd::OwnedFd, sync::Arc};
 
 use smol::{Executor, Task, future};
+use warren_base::optional::run_if;
+use warren_model::features::PAIRING;
 
 use super::{control, metrics};
 use crate::{
-    base::{features, logs},
+    base::logs,
     engine::{
         api::{Call, Command, Handle, TunnelCommand},
         settings::Service,
@@ -43,8 +45,7 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
                 // A limited handle cannot download files. The limit is lifted below if this operator may.
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
-                    let has_files =
-                        features::run_if(|| features::PAIRING.is_built, may_download(&handle, peer)).await;
+                    let has_files = run_if(|| PAIRING.is_built, may_download(&handle, peer)).await;
                     let handle = handle.clone().limited(has_files != Some(true));
                     control::serve_operator(socket.into(), handle).await;
                 })

@@ -6,6 +6,8 @@
 //! inputs as seeds.
 
 use tinyjson::JsonValue;
+use warren_model::{Collector, redaction::hide_secrets};
+use warren_net::internal::fuzzing::{parsed, round_trip, texts, with_file};
 
 use super::{
     commands,
@@ -14,14 +16,7 @@ use super::{
     limits::JSON_DEPTH,
     terminal::parse::{self, ParsedLine},
 };
-use crate::{
-    base::{
-        files::os_text,
-        model::{Collector, redaction::hide_secrets},
-    },
-    engine::api::Command,
-    net::fuzzing::{parsed, round_trip, texts, with_file},
-};
+use crate::{base::files::os_text, engine::api::Command};
 
 /// An invitation to a private room that does not exist.
 pub(crate) const INVITATION: &str = "warren:family?p&a=BH8AAAEGEAWlAycAJQgCEiEDPF04j2LHo0dyT8dxwR8xB1opkJkNIiZTqYLp0wlzmII\

@@ -9,14 +9,12 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
 use libp2p::identity::Keypair;
 use smol::Executor;
+use warren_base::faults::FaultList;
+use warren_net::internal::transport::handshakes::Handshakes;
 
-use crate::{
-    base::faults::FaultList,
-    engine::{
-        api::Handle,
-        settings::{Config, MqttConfig, MqttFiles, sites::WebHost},
-    },
-    net::transport::handshakes::Handshakes,
+use crate::engine::{
+    api::Handle,
+    settings::{Config, MqttConfig, MqttFiles, sites::WebHost},
 };
 
 /// Stands in for each server. It has no values, so binding always fails.

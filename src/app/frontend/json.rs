@@ -36,19 +36,20 @@ pub(crate) use self::{
     reading::{Reading, read},
     upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
 };
+use warren_base::base64;
+use warren_model::{
+    Content, Invitation, Message, Nick, Room, cursor::Cursor, features, redaction::hide_secrets,
+};
+use warren_net::internal::nat::{
+    report::{NatInfo, NatSummary, RouterReport, Support},
+    uplink_report::UplinkInfo,
+};
+
 use crate::{
     app::nat_report::NatReport,
-    base::{
-        base64, features,
-        model::{Content, Invitation, Message, Nick, Room, cursor::Cursor, redaction::hide_secrets},
-    },
     engine::api::{
         Answer, Event, PairOutcome, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI,
         devices::DeviceRole, route::describe_throttling,
-    },
-    net::nat::{
-        report::{NatInfo, NatSummary, RouterReport, Support},
-        uplink_report::UplinkInfo,
     },
 };
 

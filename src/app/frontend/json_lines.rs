@@ -14,6 +14,8 @@ use std::{
 
 use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
+use warren_base::{delay::Delay, text_input::NOT_TEXT};
+use warren_model::features;
 
 use self::{encoding::push_event, parts::Parts};
 use super::{
@@ -22,12 +24,9 @@ use super::{
     limits, privacy,
     stdio::{Line, Lines, Output},
 };
-use crate::{
-    base::{delay::Delay, features, text_input::NOT_TEXT},
-    engine::api::{
-        Answer, Command, Event, EventReader, FileCommand, Handle, Item, Part, Refusal,
-        limits::{SEND_BYTES, SENDS},
-    },
+use crate::engine::api::{
+    Answer, Command, Event, EventReader, FileCommand, Handle, Item, Part, Refusal,
+    limits::{SEND_BYTES, SENDS},
 };
 
 /// An answer to write, in the order of the commands.

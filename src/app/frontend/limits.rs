@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use crate::{
-    base::model::limits::{CURSOR_CHARS, TEXT_BYTES},
-    engine::{
-        api::limits::PART_BYTES,
-        rooms::{
-            history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
-            limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
-        },
+use warren_model::limits::{CURSOR_CHARS, ENVELOPE_BYTES, TEXT_BYTES};
+
+use crate::engine::{
+    api::limits::PART_BYTES,
+    rooms::{
+        history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
+        limits::HISTORY_SYNC_BYTES,
     },
 };
 

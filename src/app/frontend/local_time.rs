@@ -7,8 +7,7 @@ use std::{
 };
 
 use warren_base::calendar;
-
-use crate::base::features;
+use warren_model::features;
 
 /// A function that returns how many seconds local time is ahead of UTC, given a time in seconds since 1970.
 pub(crate) type Offset = fn(i64) -> i64;

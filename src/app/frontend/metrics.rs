@@ -16,12 +16,15 @@ use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 use smol::Executor;
 
 pub(crate) use self::fleet::serve_operator;
+use warren_base::timeout::timeout;
+use warren_model::features;
+
 use super::{
     http::{HttpServer, Outcome, Request, Response},
     limits,
 };
 use crate::{
-    base::{features, logs, timeout::timeout},
+    base::logs,
     engine::api::{Handle, Snapshot},
 };
 

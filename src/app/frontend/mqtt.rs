@@ -52,23 +52,22 @@ use std::{
 };
 
 pub(crate) use self::stored::SessionFile;
+use warren_base::{
+    delay::Delay,
+    descriptors::Caller,
+    faults::{Kind, faults},
+    memory,
+};
+use warren_net::internal::transport::ServerConfig;
+
 use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
 };
 use super::limits;
-use crate::{
-    base::{
-        delay::Delay,
-        descriptors::Caller,
-        faults::{Kind, faults},
-        memory,
-    },
-    engine::{
-        api::Handle,
-        local_ports::GuardedSocket,
-        settings::{MqttConfig, MqttFiles},
-    },
-    net::transport::ServerConfig,
+use crate::engine::{
+    api::Handle,
+    local_ports::GuardedSocket,
+    settings::{MqttConfig, MqttFiles},
 };
 
 /// An MQTT server that is bound to its address, but does not accept clients yet.

@@ -1,11 +1,11 @@
 //! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
 //! a private room's roster. All frontends show them unchanged.
 
-use super::text;
-use crate::{
-    base::model::{Nick, Role, invitation::terms::InvitationId},
-    engine::api::Holder,
-    engine::api::roster::{
+use warren_model::{Nick, Role, invitation::terms::InvitationId};
+
+use crate::engine::api::{
+    Holder,
+    roster::{
         Device, DroppedCommands, IssuedInvitation, LeafAccess, OpenInvitation, OtherRoom, Removal,
         RemovalEffects, Roster, RosterAnswer, RosterChange,
     },
@@ -212,7 +212,7 @@ fn invitations(all: &[OpenInvitation]) -> String {
         format!(
             "{} for {}",
             open.id,
-            text::name(open.name.as_ref().map_or("anybody", |name| name.whole().as_str()))
+            warren_model::label::name(open.name.as_ref().map_or("anybody", |name| name.whole().as_str()))
         )
     };
     all.iter().filter(|open| open.role != Role::Keeper).map(label).collect::<Vec<_>>().join(", ")

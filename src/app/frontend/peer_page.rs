@@ -10,15 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_model::{Invitation, Role};
+use warren_net::internal::transport;
+
 use super::{json, limits};
-use crate::{
-    base::{
-        files,
-        model::{Invitation, Role},
-    },
-    engine::api::Handle,
-    net::transport,
-};
+use crate::{base::files, engine::api::Handle};
 
 /// Maximum number of URLs that are printed for a page that listens on all interfaces.
 const WEB_URLS: usize = 4;

@@ -20,17 +20,19 @@ use libp2p::PeerId;
 use smol::future::or;
 use socket2::Socket;
 use tinyjson::JsonValue;
+use warren_base::{delay::Delay, memory, mutex::Mutex, optional::run_if};
+use warren_model::{
+    PeerName,
+    features::{EXEC, REQUESTS},
+};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use self::{any::Rotation, workers::Workers};
 use super::json::{self, Object, Reading};
-use crate::{
-    base::{delay::Delay, features, memory, model::PeerName, mutex::Mutex},
-    engine::{
-        api::{Handle, Refusal},
-        requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
-        settings::Service,
-    },
-    net::transport::readiness::PolledSocket,
+use crate::engine::{
+    api::{Handle, Refusal},
+    requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
+    settings::Service,
 };
 
 /// A request of up to this size is small. A larger one waits while the node is short of memory, and is sent only to a
@@ -53,8 +55,7 @@ impl Requests {
     /// Also returns the future that serves the calls of peers. It never completes.
     pub(super) fn new() -> (Arc<Self>, impl Future<Output = ()> + Send) {
         let (workers, calls) = Workers::new();
-        let serving =
-            features::run_if(|| features::REQUESTS.is_built, calls::serve_all(workers.clone(), calls));
+        let serving = run_if(|| REQUESTS.is_built, calls::serve_all(workers.clone(), calls));
         let requests = Requests {
             workers,
             kept_streams: KeptStreams::default(),
@@ -174,8 +175,8 @@ async fn send(
     let service = Service::named(head.text("service")).map_err(Failed::Invalid)?;
     if !head.has("peer") {
         let sending = any::send(head, request, on_chosen, requests, handle);
-        let result = features::run_if(|| features::EXEC.is_built, sending).await;
-        return result.unwrap_or(Err(Refusal::NotBuilt(features::EXEC.noun).into()));
+        let result = run_if(|| EXEC.is_built, sending).await;
+        return result.unwrap_or(Err(Refusal::NotBuilt(EXEC.noun).into()));
     }
     let device = resolve(head.text("peer"), resolved, handle).await?;
     match request.send_to(device.peer, &service, &requests.kept_streams, handle).await {

@@ -20,18 +20,18 @@ use rustix::{
     fs::{FileType, Mode, OFlags},
     io::Errno,
 };
+use warren_base::{
+    delay::Delay,
+    errands::Errands,
+    text_input::{Splitter, as_text},
+};
+use warren_model::features;
+use warren_net::internal::transport::readiness::Polled;
 
 use super::limits;
-use crate::{
-    base::{
-        delay::Delay,
-        errands::Errands,
-        features,
-        limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
-        standard_streams,
-        text_input::{Splitter, as_text},
-    },
-    net::transport::readiness::Polled,
+use crate::base::{
+    limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
+    standard_streams,
 };
 
 /// Bytes of an overlong line that unthrottled input skips between two pauses: some milliseconds of work.

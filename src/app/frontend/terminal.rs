@@ -42,6 +42,13 @@ pub(crate) use self::{
     interactive::{Attached, forget_withdrawn, history_file, serve_attached},
     pipe::Pipe,
 };
+use warren_base::{delay::Delay, optional::run_if};
+use warren_model::{
+    Room,
+    features::{EDITOR, HAS_ATTACHING, PRIVATE, ROOMS},
+    limits::TEXT_BYTES,
+};
+
 use super::{
     commands::{AnswerContext, UserCommand, chat},
     limits,
@@ -49,12 +56,7 @@ use super::{
     text,
 };
 use crate::{
-    base::{
-        delay::Delay,
-        features,
-        limits::SILENT_WAIT,
-        model::{Room, limits::TEXT_BYTES},
-    },
+    base::limits::SILENT_WAIT,
     engine::api::{
         Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
     },
@@ -137,7 +139,7 @@ impl Style<'_> {
     }
 
     fn is_quiet(self) -> bool {
-        features::EDITOR.is_built && self.is_quiet
+        EDITOR.is_built && self.is_quiet
     }
 
     /// Returns a text as a line of output. At a terminal, it first clears the current line.
@@ -197,13 +199,13 @@ fn reader(
     source: Source,
     screen: Sender<ScreenUpdate>,
 ) -> LocalBoxFuture<'_, io::Result<()>> {
-    if features::ROOMS.is_built {
+    if ROOMS.is_built {
         return Box::pin(read(style, source, screen, None));
     }
     Box::pin(async move {
         if let Source::Stdin(mut lines, _) = source {
             while lines.next().await?.is_some() {
-                let refusal = format!("! {}", Refusal::NotBuilt(features::ROOMS.noun));
+                let refusal = format!("! {}", Refusal::NotBuilt(ROOMS.noun));
                 // The terminal may have closed.
                 let _ = screen.send(ScreenUpdate::Text(refusal)).await;
             }
@@ -227,7 +229,7 @@ async fn read(
     attached: Option<&AttachedTerminal>,
 ) -> io::Result<()> {
     // A closure, so that the compiler sees a constant `None` in builds in which no terminal can attach.
-    let attached = || if features::HAS_ATTACHING { attached } else { None };
+    let attached = || if HAS_ATTACHING { attached } else { None };
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let handle = style.node;
     let mut input = Input::new(source);
@@ -242,7 +244,7 @@ async fn read(
         if Question::IS_BUILT
             && let Some(occasion) = occasion_to_ask.take()
         {
-            let raised = features::run_if(|| Question::IS_BUILT, question.raise(occasion, handle));
+            let raised = run_if(|| Question::IS_BUILT, question.raise(occasion, handle));
             updates.extend(raised.await.flatten());
         }
         if Question::IS_BUILT && occasion_to_ask.is_none() {
@@ -321,7 +323,7 @@ async fn execute(
                 input.is_join_pending = false;
             }
             let code = first_recovery_code(&room_change, &answer, style);
-            let code = features::run_if(|| features::PRIVATE.is_built, code).await;
+            let code = run_if(|| PRIVATE.is_built, code).await;
             let mut text = apply_answer(&room_change, &answer_context, answer, style, current);
             if let Some(code) = code.flatten() {
                 text += &code;

@@ -6,8 +6,10 @@
 
 use std::fmt::Display;
 
-pub(super) use crate::base::model::label::{name, short};
-use crate::base::{model::unprintable, scan};
+use warren_model::label::{name, short};
+
+use warren_base::spelling::unprintable;
+use warren_model::scan;
 
 /// Formats a room's name, followed by whether the room is private if that is given. No name can imitate the
 /// suffix, since the suffix contains a space and a name cannot.

@@ -31,6 +31,10 @@ use smol::Executor;
 // For `tests/fuzz`.
 #[cfg(any(test, feature = "internal"))]
 pub use self::socket::{Frames, Next};
+use warren_base::{base64, faults::FaultList, task};
+use warren_model::features;
+use warren_net::internal::transport::{handover::BEHIND_PROXY, handshakes::Handshakes};
+
 use self::{sites::Sites, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
@@ -38,12 +42,11 @@ use super::{
     peer_page::{PeerPage, external_addrs},
 };
 use crate::{
-    base::{base64, faults::FaultList, features, logs, task},
+    base::logs,
     engine::{
         api::{Handle, WhoAmI},
         settings::sites::WebHost,
     },
-    net::transport::{handover::BEHIND_PROXY, handshakes::Handshakes},
 };
 
 /// Expands to a web app manifest, with which a phone can put a page on its home screen.

@@ -1,14 +1,11 @@
 //! Fuzz target for AutoNAT v1, in which a client asks a relay to dial it back at some addresses.
 
 use libp2p::Multiaddr;
-
-use crate::{
-    base::protobuf::write_bytes,
-    net::{
-        fuzzing::{parsed, peer},
-        nat::autonat::{server::DialPolicy, v1},
-        scope,
-    },
+use warren_base::protobuf::write_bytes;
+use warren_net::internal::{
+    fuzzing::{parsed, peer},
+    nat::autonat::{server::DialPolicy, v1},
+    scope,
 };
 
 /// Parses a dial request, and returns whether it was accepted.

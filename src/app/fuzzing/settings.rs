@@ -3,28 +3,27 @@
 //! The functions come in pairs. The first parses an input, and returns whether it was accepted. The second,
 //! named in the plural, returns valid inputs as seeds.
 
+use warren_base::base64;
+use warren_model::{
+    Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor, redaction::hide_secrets,
+    spelling, words::Words,
+};
+use warren_net::internal::{
+    fuzzing::{round_trip, texts, value, with_file},
+    scope::Prefix,
+    server_name::ServerName,
+};
+
 use crate::{
     app::{
         cli::{self, Mode, NodeOptions, Publish, Ssh},
         config::file::{ConfigFile, room_file},
         frontend::{commands, fuzzing::INVITATION},
     },
-    base::{
-        base64,
-        files::os_text,
-        model::{
-            Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor,
-            redaction::hide_secrets, spelling, words::Words,
-        },
-    },
+    base::files::os_text,
     engine::{
         api::search::Bookmark,
         settings::{Grantee, Port, Service, contacts::Permission, sites::web_hosts},
-    },
-    net::{
-        fuzzing::{round_trip, texts, value, with_file},
-        scope::Prefix,
-        server_name::ServerName,
     },
 };
 

@@ -11,31 +11,29 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
 use smol::Executor;
-
-use super::NatReport;
-use crate::{
-    app::config::subcommands::NatConfig,
-    base::{logs, metrics::DialOutcome, task, timeout::timeout},
-    engine::api::advice::remedy,
-    net::{
-        named_hosts::NamedHost,
-        nat::{
-            limits::FAMILIES,
-            portmap,
-            report::NatSummary,
-            stun::{
-                Family,
-                driver::{self, Event},
-                verdict::{Filtering, Verdict},
-            },
-            uplinks::Uplinks,
+use warren_base::{task, timeout::timeout};
+use warren_net::internal::{
+    named_hosts::NamedHost,
+    nat::{
+        limits::FAMILIES,
+        portmap,
+        report::NatSummary,
+        stun::{
+            Family,
+            driver::{self, Event},
+            verdict::{Filtering, Verdict},
         },
-        transport::{
-            self,
-            quic::{self, DatagramKind},
-        },
+        uplinks::Uplinks,
+    },
+    outcomes::DialOutcome,
+    transport::{
+        self,
+        quic::{self, DatagramKind},
     },
 };
+
+use super::NatReport;
+use crate::{app::config::subcommands::NatConfig, base::logs, engine::api::advice::remedy};
 
 /// How long `warren nat` may take. The tests of NAT filtering take 2.5 s.
 const NAT_REPORT: Duration = Duration::from_secs(6);

@@ -10,6 +10,8 @@ use std::{
 };
 
 use smol::future;
+use warren_base::{on_thread, store};
+use warren_model::identity;
 
 use super::Fault;
 use crate::{
@@ -21,11 +23,7 @@ use crate::{
             terminal::{self, Attached},
         },
     },
-    base::{
-        identity, on_thread,
-        standard_streams::{print_error, waiting},
-        store,
-    },
+    base::standard_streams::{print_error, waiting},
     engine::settings::{
         Config, ControlSocket, IdentitySource,
         name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},

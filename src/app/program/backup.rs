@@ -11,6 +11,8 @@ use std::{
 };
 
 use rustix::fs::{Advice, Mode};
+use warren_base::store;
+use warren_model::{features, identity};
 
 use super::Fault;
 use crate::{
@@ -24,12 +26,9 @@ use crate::{
         },
     },
     base::{
-        features,
         files::{self, durable, os_text},
-        identity,
         logs::{self, LogConfig},
         standard_streams::{print, print_error},
-        store,
     },
     engine::{
         backup::{self, Contents, Destination, Source, cannot},

@@ -14,18 +14,19 @@ use std::{
 };
 
 use rustix::{fs::Access, io::Errno};
+use warren_base::{errands, store};
+use warren_model::{
+    Timestamp, features,
+    identity::{self, IdentityError},
+};
 
 use super::Fault;
 use crate::{
     app::config::reload::ReadOptions,
     base::{
-        errands, features,
         files::{durable::dir_of, mounts::Mount, os_text},
-        identity::{self, IdentityError},
         limits::DISK_SILENCE,
-        model::Timestamp,
         standard_streams::print_error,
-        store,
     },
     engine::{
         rooms::history::database,

@@ -12,6 +12,13 @@ use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle,
 use smol::future;
 
 pub(crate) use super::shared::SPAWN;
+use warren_base::{mutex::Mutex, on_thread};
+use warren_model::{
+    features::{self, Feature},
+    identity,
+};
+use warren_net::internal::transport::proxy::Proxy;
+
 use super::{
     Deadline, Fault, handle_signals,
     shared::{self, SharedNodeFiles},
@@ -30,12 +37,8 @@ use crate::{
     },
     base::{
         error_stream::detach_errors,
-        features::{self, Feature},
-        identity,
         limits::CONTROL_LOCK,
         logs,
-        mutex::Mutex,
-        on_thread,
         signals::Signals,
         standard_streams::{print, print_error},
     },
@@ -46,7 +49,6 @@ use crate::{
         settings::{Config, IdentitySource, MainlineConfig, user_file},
         state_dir::{self, NoKey},
     },
-    net::transport::proxy::Proxy,
 };
 
 /// The node with the user's identity that runs in this process, and its thread. [`finish`] stops it, since a

@@ -1,8 +1,10 @@
 //! Refuses options that are valid by themselves, but that the other options leave without effect.
 
+use warren_base::spelling;
+
 use crate::{
     app::config::reload::ReadOptions,
-    base::{model::spelling, standard_streams::print_error},
+    base::standard_streams::print_error,
     engine::settings::{Config, ConfigError},
 };
 

@@ -7,16 +7,16 @@
 use std::{fmt::Display, sync::Arc};
 
 use smol::future;
+use warren_base::{
+    backoff::Backoff,
+    delay::Delay,
+    faults::{FaultList, Kind, faults},
+    mutex::Mutex,
+    on_thread,
+};
 
 use crate::{
-    base::{
-        backoff::Backoff,
-        delay::Delay,
-        faults::{FaultList, Kind, faults},
-        logs,
-        mutex::Mutex,
-        on_thread,
-    },
+    base::logs,
     engine::{api::Handle, limits},
 };
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use smol::future;
+use warren_base::on_thread;
 
 use super::{Fault, configure, node};
 use crate::{
@@ -21,7 +22,6 @@ use crate::{
             ctl::{self, CtlError, sockets::other_node},
         },
     },
-    base::on_thread,
     engine::settings::IdentitySource,
 };
 

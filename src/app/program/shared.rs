@@ -16,10 +16,11 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+use warren_base::{mutex::Mutex, store};
 
 use crate::{
     app::frontend::ctl::Spawn,
-    base::{files, mutex::Mutex, store},
+    base::files,
     engine::{
         limits,
         settings::{Config, IdentitySource},

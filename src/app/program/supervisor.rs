@@ -14,13 +14,11 @@ use std::{
 };
 
 use socket2::{Domain, SockAddr, Socket, Type};
+use warren_base::{delay::Delay, faults::FaultList, on_thread};
 
 use super::Fault;
 use crate::{
-    base::{
-        delay::Delay, error_stream::flush_errors, faults::FaultList, logs, on_thread,
-        standard_streams::print_error,
-    },
+    base::{error_stream::flush_errors, logs, standard_streams::print_error},
     engine::api::{Command, Handle},
 };
 

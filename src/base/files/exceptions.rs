@@ -2,8 +2,10 @@
 
 use std::fmt::{self, Display};
 
+use warren_base::spelling::unprintable;
+
 use super::os_text;
-use crate::base::{limits, logs, model::unprintable};
+use crate::base::{limits, logs};
 
 /// Why a file is left out. The numbers are part of the protocol, and of the checkpoints from which an
 /// interrupted transfer resumes.

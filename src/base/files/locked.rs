@@ -3,7 +3,7 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
-use crate::base::mutex::Mutex;
+use warren_base::mutex::Mutex;
 
 /// The device and inode number of each locked file.
 static LOCKED: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());

@@ -1,7 +1,9 @@
 //! Chooses the names of received files in the download directory. Files inside a received folder keep their
 //! names if the file system accepts them. This module does no I/O.
 
-use crate::base::{limits, model::is_invisible};
+use warren_base::spelling::is_invisible;
+
+use crate::base::limits;
 
 /// Maximum length of an extension, with its dot, that is preserved when a name is shortened or numbered.
 const FILE_EXTENSION_BYTES: usize = 24;

@@ -6,16 +6,15 @@
 use std::{fmt, net::IpAddr};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_model::{Room, features};
+use warren_net::internal::{
+    named_hosts::{HostKind, HostState, NamedHost},
+    nat::report::{Reachability, RouterReport, Support},
+    outcomes::DialOutcome,
+    scope,
+};
 
 use super::MainlineStatus;
-use crate::{
-    base::{features, metrics::DialOutcome, model::Room},
-    net::{
-        named_hosts::{HostKind, HostState, NamedHost},
-        nat::report::{Reachability, RouterReport, Support},
-        scope,
-    },
-};
 
 /// The beginning of the advice when nothing is wrong.
 pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
@@ -287,8 +286,9 @@ impl fmt::Display for Forwarding {
 mod tests {
     use std::time::Duration;
 
+    use warren_net::internal::named_hosts::HostError;
+
     use super::*;
-    use crate::net::named_hosts::HostError;
 
     const ADDR: &str = "/ip4/192.0.2.1/tcp/4001";
 

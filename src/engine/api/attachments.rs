@@ -15,6 +15,8 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use warren_base::on_thread;
+use warren_model::{Data, Room, features, large::ATTACHMENT};
 
 use super::{
     Answer, Command, Earlier, Handle, LargePayload, Paging, Refusal, Transfer, TransferState,
@@ -23,21 +25,9 @@ use super::{
     limits,
 };
 use crate::{
-    base::{
-        features,
-        files::{self, archive, durable, name, os_text},
-        model::{Data, Message, Room, large::ATTACHMENT},
-        on_thread,
-    },
+    base::files::{self, archive, durable, name, os_text},
     engine::limits::FILE_NAME_TRIES,
 };
-
-impl Message {
-    /// Returns the first six hex digits of the ID, which distinguish attachments of the same name.
-    pub(crate) fn handle(&self) -> String {
-        format!("{:06x}", u32::from_be_bytes([0, self.id[0], self.id[1], self.id[2]]))
-    }
-}
 
 impl Handle {
     /// Runs a [`ClientTask`], and returns what remains for the node to do. If `is_remote`, the client may not name

@@ -5,14 +5,10 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use libp2p::PeerId;
+use warren_base::store::Written;
+use warren_model::{Nick, PeerName, Room, profile::Profile};
 
-use crate::{
-    base::{
-        model::{Nick, PeerName, Room, profile::Profile},
-        store::Written,
-    },
-    engine::settings::{Service, jobs::TimeLimits},
-};
+use crate::engine::settings::{Service, jobs::TimeLimits};
 
 /// A command of a board's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

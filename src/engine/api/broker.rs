@@ -5,12 +5,13 @@
 
 use std::time::Instant;
 
+use warren_model::{Room, leaf::LinkState};
+
 use super::{
     Handle,
     event_bus::{EventBus, EventReader},
     queue::ShutdownWait,
 };
-use crate::base::model::{Room, leaf::LinkState};
 
 impl EventBus {
     /// Announces that the node is about to stop. Returns whether the node must wait for a reader. That reader

@@ -11,6 +11,13 @@ use std::{sync::Arc, time::Duration};
 use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::mode::SendMode;
+use warren_base::{faults::ActiveFault, optional::Optional};
+use warren_model::{
+    Content, Data, HistoryExtent, Invitation, Message, MessageId, Nick, Pattern, PeerName, Role, Room,
+    Subject, cursor::Cursor, features, invitation::terms::Terms, roster_name::RosterName,
+};
+use warren_net::internal::{nat::report::NatInfo, transport::traffic::Bytes};
+
 use super::{
     Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     boards::{BoardCommand, HoldStatus},
@@ -30,18 +37,7 @@ use super::{
     transfers::{FileCommand, Pace, Transfer, UploadDetails},
     tunnels::{ForwardStatus, Session, TunnelCommand},
 };
-use crate::{
-    base::{
-        faults::ActiveFault,
-        features::{self, Optional},
-        model::{
-            Content, Data, HistoryExtent, Invitation, Message, MessageId, Nick, Pattern, PeerName, Role,
-            Room, Subject, cursor::Cursor, invitation::terms::Terms, roster_name::RosterName,
-        },
-    },
-    engine::settings::OptionChanges,
-    net::{nat::report::NatInfo, transport::traffic::Bytes},
-};
+use crate::engine::settings::OptionChanges;
 
 /// Whether this build has members or contacts that can be removed.
 pub(crate) const HAS_REMOVAL: bool = features::PRIVATE.is_built || features::PAIRING.is_built;
@@ -450,7 +446,7 @@ pub(crate) enum Answer {
     /// and how long the node waits. `founded` is the room that the command has created.
     Pairing {
         number: u32,
-        code: Option<crate::base::model::code::Code>,
+        code: Option<warren_model::code::Code>,
         wait: Duration,
         founded: Option<Room>,
         /// The options with which the other machine's `warren pair` finds this node from another network.

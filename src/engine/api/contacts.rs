@@ -4,10 +4,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    base::model::Nick,
-    engine::settings::{Grantee, contacts::Permission, naming::Naming},
-};
+use warren_model::Nick;
+
+use crate::engine::settings::{Grantee, contacts::Permission, naming::Naming};
 
 /// A command about contacts or permissions. Each string is the name of a contact or a device, a peer ID, or
 /// `room NAME`. The answer is [`Answer::Holders`](super::Answer::Holders).

@@ -5,20 +5,19 @@
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
+use warren_model::{
+    Message, Room, Timestamp,
+    batch::{Appended, Batch, Crossing, Origin},
+    cursor::{Author, Position, Step},
+    features,
+};
+
 use super::{
     Audience, Event, WholeEnvelope,
     filter::{Coverage, SubjectFilter},
     queue::Queue,
     start_point::MessageInfo,
     unpacking::event_of,
-};
-use crate::base::{
-    features,
-    model::{
-        Message, Room, Timestamp,
-        batch::{Appended, Batch, Crossing, Origin},
-        cursor::{Author, Position, Step},
-    },
 };
 
 /// An appended batch, with the values that are computed once for all readers.

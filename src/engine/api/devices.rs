@@ -1,9 +1,9 @@
 //! The state of each member, leaf and contact, as `warren devices` and a hub's `status` show it.
 
 use libp2p::PeerId;
+use warren_model::{Nick, Role, Room};
 
 use super::boards::Announced;
-use crate::base::model::{Nick, Role, Room};
 
 /// One member or leaf in one room, as far as this node knows it.
 #[derive(Clone, Debug)]

@@ -4,8 +4,7 @@
 //! named host or peer is one that the configuration sets explicitly.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
-
-use crate::net::{
+use warren_net::internal::{
     named_hosts::{HostKind, HostState, NamedHost},
     scope,
 };

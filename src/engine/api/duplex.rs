@@ -18,8 +18,7 @@ use rustix::{
     net::SendFlags,
 };
 use socket2::Socket;
-
-use crate::net::transport::readiness::PolledSocket;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 /// The bytes that each direction of a pair in memory holds. Most requests fit, and a larger one passes in pieces.
 const PIPE_BYTES: usize = 8 * 1024;

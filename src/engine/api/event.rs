@@ -3,6 +3,8 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_model::{Message, Nick, Room, cursor::Step};
+use warren_net::internal::nat::report::{NatSummary, Reachability};
 
 use super::{
     OutboxMessage, Pace, WhoAmI,
@@ -10,10 +12,6 @@ use super::{
     pairing::PairOutcome,
     roster::{IfPrivate, OwnersChanged},
     transfers::Transfer,
-};
-use crate::{
-    base::model::{Message, Nick, Room, cursor::Step},
-    net::nat::report::{NatSummary, Reachability},
 };
 
 /// An event of the node.
@@ -109,7 +107,7 @@ pub(crate) enum Event {
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
     /// Of two retained messages with the same subject, the one with the higher rank wins. See
-    /// [`Standing::rank`](crate::base::model::batch::Standing::rank).
+    /// [`Standing::rank`](warren_model::batch::Standing::rank).
     pub(crate) rank: u64,
     /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
     /// `None` for a late message outside the cursor's skipped ranges, and for an entry of a log page.

@@ -11,6 +11,13 @@ use std::{
     task::{Poll, Waker},
 };
 
+use warren_base::mutex::Mutex;
+use warren_model::{
+    Nick, Room,
+    leaf::{LeafRoom, LinkState},
+    space::BrokerStorage,
+};
+
 use super::{
     Event, Refusal,
     feed::Feed,
@@ -18,17 +25,7 @@ use super::{
     lead::Lead,
     queue::{Item, Queue, size},
 };
-use crate::{
-    base::{
-        model::{
-            Nick, Room,
-            leaf::{LeafRoom, LinkState},
-            space::BrokerStorage,
-        },
-        mutex::Mutex,
-    },
-    engine::limits,
-};
+use crate::engine::limits;
 
 /// Maximum number of readers that get a page of the history in one turn of the node's loop. Each decodes up to
 /// a few hundred messages, and hundreds of readers that resume together must not hold up the live ones.
@@ -487,7 +484,7 @@ impl EventReader {
     }
 
     /// Requests messages that share an envelope as one event, which the caller must
-    /// [unpack](crate::base::model::Message::unpack).
+    /// [unpack](warren_model::Message::unpack).
     pub(crate) fn want_batches(&self) {
         self.0.lock().queue.wants_batches = true;
     }

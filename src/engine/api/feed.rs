@@ -24,6 +24,15 @@ mod overtaken;
 use std::{ops::Range, sync::Arc};
 
 use libp2p::PeerId;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Pattern, Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::{Author, Cursor, Mark, Position, SkippedRange, Step, author_of},
+    dating::Steady,
+    features,
+    limits::CLOCK_SET_BACK,
+};
 
 use super::{
     Event,
@@ -34,16 +43,6 @@ use super::{
     superseded::Overtaking,
     unpacking::event_of,
     walk::Walk,
-};
-use crate::base::{
-    features,
-    model::{
-        Pattern, Room, Timestamp,
-        batch::{Appended, Batch, Origin},
-        cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
-        dating::Steady,
-        limits::CLOCK_SET_BACK,
-    },
 };
 
 /// The `count` of a gap whose size is unknown.

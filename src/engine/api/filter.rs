@@ -8,9 +8,9 @@
 use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
+use warren_model::{Message, Pattern, Room, Timestamp, cursor::Step};
 
 use super::Event;
-use crate::base::model::{Message, Pattern, Room, Timestamp, cursor::Step};
 
 /// Maximum number of positions that wait to be reported to one reader. As events, they take about 20 kB.
 const UNREPORTED_POSITIONS: usize = 64;
@@ -201,8 +201,9 @@ fn is_same_run(one: &Step, other: &Step) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::cursor::{Author, Mark, Position};
+
     use super::*;
-    use crate::base::model::cursor::{Author, Mark, Position};
 
     const ADA: Author = 4;
     const BOB: Author = 8;

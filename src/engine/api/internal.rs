@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use async_channel::Receiver;
 use futures::channel::oneshot;
 use libp2p::PeerId;
+use warren_model::{Message, Room};
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
@@ -21,10 +22,7 @@ use super::{
     tunnels::{Calls, Failure, OpenChannel, Reason},
     walk::Walk,
 };
-use crate::{
-    base::model::{Message, Room},
-    engine::settings::{Grantee, Service, naming::Naming},
-};
+use crate::engine::settings::{Grantee, Service, naming::Naming};
 
 /// A request with the sender for its result. A variant without a comment is described at the method of
 /// [`Handle`] with the same name.

@@ -8,27 +8,20 @@ use std::{io, sync::Arc};
 
 use futures::future::BoxFuture;
 use smol::future;
+use warren_base::{hash::sha256, on_thread};
+use warren_model::{
+    Content, Data, Invitation, Room, features,
+    large::{ATTACHMENT, Large, PayloadId},
+    limits::TEXT_BYTES,
+    recovery_code::{CodeGuard, Scanner},
+};
 
 use super::{
     Answer, Command, Handle, Refusal, SendMode, limits,
     payload::{LargePayload, PayloadCommand, Pieces, cipher},
     revising::{MessageSelector, ReviseRequest},
 };
-use crate::{
-    base::{
-        features,
-        files::photo,
-        hash::sha256,
-        model::{
-            Content, Data, Invitation, Room,
-            large::{ATTACHMENT, Large, PayloadId},
-            limits::TEXT_BYTES,
-            recovery_code::{CodeGuard, Scanner},
-        },
-        on_thread,
-    },
-    engine::limits::PAYLOAD_PIECE_BYTES,
-};
+use crate::{base::files::photo, engine::limits::PAYLOAD_PIECE_BYTES};
 
 /// The work that remains for the node after the client's task has prepared a command.
 pub(super) enum Prepared {

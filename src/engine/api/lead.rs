@@ -3,16 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use super::event::Audience;
-use crate::{
-    base::model::{
-        Room,
-        batch::{Appended, Batch},
-        cursor::{Author, SequenceNumber, author_of},
-        dating::Steady,
-    },
-    engine::limits::HISTORY_YOUNG,
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Room,
+    batch::{Appended, Batch},
+    cursor::{Author, author_of},
+    dating::Steady,
 };
+
+use super::event::Audience;
+use crate::engine::limits::HISTORY_YOUNG;
 
 /// How far a reader without a cursor has read ahead of the logs. The MQTT server has one for all its clean
 /// sessions.

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use warren_model::Pattern;
+
 use super::WholeEnvelope;
-use crate::base::model::Pattern;
 
 /// The argument of [`Handle::log_page`](super::Handle::log_page).
 #[derive(Debug)]

@@ -3,8 +3,7 @@
 //! A sent message waits in this node's outbox until it is delivered.
 
 use libp2p::PeerId;
-
-use crate::base::model::{MessageId, Nick, PeerName};
+use warren_model::{MessageId, Nick, PeerName};
 
 /// A command about messages to one peer.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! The outbox as frontends see it. It holds typed chat messages until another member has them.
 
-use crate::base::model::{Content, MessageId, Room, links::MessageRef};
+use warren_model::{Content, MessageId, MessageRef, Room};
 
 /// A chat message in the outbox.
 #[derive(Clone, Debug)]

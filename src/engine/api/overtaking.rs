@@ -11,14 +11,15 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
-
-use super::{delivery::Delivery, event::Audience, queue::Queue};
-use crate::base::model::{
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
     Room,
     batch::Batch,
-    cursor::{Author, SequenceNumber, author_of},
+    cursor::{Author, author_of},
     dating::{Steady, millis},
 };
+
+use super::{delivery::Delivery, event::Audience, queue::Queue};
 
 /// The held messages of one author.
 pub(crate) struct HeldMessages<'a> {

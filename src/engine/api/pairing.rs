@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use libp2p::PeerId;
+use warren_model::{Nick, Room, code::Code, roster_name::RosterName};
 
-use crate::{
-    base::model::{Nick, Room, code::Code, roster_name::RosterName},
-    engine::settings::contacts::Permission,
-};
+use crate::engine::settings::contacts::Permission;
 
 /// The parameters of a pairing that a user requests.
 #[derive(Clone, Debug)]

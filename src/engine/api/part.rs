@@ -1,6 +1,6 @@
 //! Commands that transfer a large payload in parts, for clients whose JSON lines cannot hold all of it.
 
-use crate::base::model::{Data, Room, large::Large, links::MessageRef};
+use warren_model::{Data, MessageRef, Room, large::Large};
 
 /// One step of uploading or reading a large payload. The client's connection handles it, and not the node.
 #[derive(Clone, Debug)]

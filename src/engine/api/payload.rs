@@ -8,18 +8,13 @@
 use std::{fmt, io, sync::Arc};
 
 use futures::future::BoxFuture;
-
-use crate::{
-    base::{
-        hash::sha256,
-        model::{
-            Data, Room,
-            large::{Large, PayloadId},
-        },
-        store::DriveFile,
-    },
-    engine::limits,
+use warren_base::{hash::sha256, store::DriveFile};
+use warren_model::{
+    Data, Room,
+    large::{Large, PayloadId},
 };
+
+use crate::engine::limits;
 
 /// A complete, verified large payload. It is cheap to clone. While a clone exists, the node counts the large
 /// payload's memory and cannot evict it.
@@ -150,15 +145,16 @@ impl Pieces {
 /// The encryption of the pieces in a private room.
 pub(super) mod cipher {
     use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+    use warren_model::features;
 
-    use crate::{base::features, engine::api::Refusal};
+    use crate::engine::api::Refusal;
 
     /// Generates a random key for one large payload.
     pub(crate) fn key() -> Result<[u8; 32], Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));
         }
-        crate::base::random::bytes().map_err(|error| Refusal::Publish(error.to_string()))
+        warren_base::random::bytes().map_err(|error| Refusal::Publish(error.to_string()))
     }
 
     /// Encrypts a piece, or decrypts it: a stream cipher is its own inverse.

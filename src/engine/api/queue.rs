@@ -4,6 +4,14 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
+use warren_base::task::wake;
+use warren_model::{
+    Room, Timestamp,
+    batch::{Batch, Origin},
+    cursor::Step,
+    features,
+};
+
 use super::{
     Event, MailEvent,
     event::WholeEnvelope,
@@ -11,18 +19,7 @@ use super::{
     lead::Lead,
     limits,
 };
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            batch::{Batch, Origin},
-            cursor::Step,
-        },
-        task::wake,
-    },
-    engine::limits::FEED_BYTES,
-};
+use crate::engine::limits::FEED_BYTES;
 
 /// Capacity that an emptied queue keeps, so that ordinary traffic does not make it grow again.
 const IDLE_CAPACITY: usize = 64;

@@ -1,14 +1,12 @@
 //! The errors with which a node answers a command. Frontends show their texts to the user.
 
 use libp2p::{Multiaddr, PeerId};
-
-use crate::{
-    base::model::{
-        MuteError, PeerNameError, Room,
-        limits::{ROOMS, TEXT_BYTES},
-    },
-    engine::limits,
+use warren_model::{
+    MuteError, PeerNameError, Room,
+    limits::{ROOMS, TEXT_BYTES},
 };
+
+use crate::engine::limits;
 
 /// Why a command failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -13,9 +13,9 @@ use std::{
 };
 
 use async_channel::{Receiver, Sender};
+use warren_model::{Content, Room};
 
 use super::{AnswerSender, Command, PayloadCommand, Refusal, SendMode, internal::InternalRequest, reply};
-use crate::base::model::{Content, Room};
 
 /// An entry of the queue.
 #[derive(Debug)]
@@ -223,9 +223,9 @@ impl Drop for Requests {
 #[cfg(test)]
 mod tests {
     use smol::future::{block_on, poll_once};
+    use warren_model::Content;
 
     use super::*;
-    use crate::base::model::Content;
 
     fn send(client: &RequestSender, command: Command) {
         let (answer, _) = async_channel::bounded(1);

@@ -3,9 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-
-use crate::base::model::{
-    Message, MessageId, Room, limits::NICK_BYTES, links::MessageRef, redaction::excerpt, words::Words,
+use warren_model::{
+    Message, MessageId, MessageRef, Room, limits::NICK_BYTES, redaction::excerpt, words::Words,
 };
 
 /// A request to reply to, edit or delete a message. The node receives it twice: first to find the message, and
@@ -108,13 +107,6 @@ impl fmt::Display for MessageSelector {
 impl FoundMessage {
     pub(crate) fn message(&self) -> MessageRef {
         MessageRef { id: self.message.id, time_ms: self.message.time_ms }
-    }
-}
-
-impl Message {
-    /// Returns the message's text, or the name of its attachment.
-    pub(crate) fn words(&self) -> String {
-        self.content.attachment().map_or_else(|| self.content.text().0.into(), |large| large.name)
     }
 }
 

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use libp2p::PeerId;
+use warren_base::optional::Optional;
+use warren_model::{
+    Nick, PeerName, Role, Room, Subject,
+    features::PRIVATE,
+    invitation::terms::{InvitationId, Terms},
+    label,
+    recovery_code::RecoveryCode,
+    roster_name::{RosterName, are_alike},
+};
 
 use super::{Holder, Refusal, devices::DeviceFault};
-use crate::base::{
-    features::{Optional, PRIVATE},
-    model::{
-        Nick, PeerName, Role, Room, Subject,
-        invitation::terms::{InvitationId, Terms},
-        label,
-        recovery_code::RecoveryCode,
-        roster_name::{RosterName, are_alike},
-    },
-};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {

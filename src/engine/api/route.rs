@@ -3,11 +3,8 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
-
-use crate::{
-    base::model::Nick,
-    net::{connections::table::ConnectionTable, relay::throttling::QuotaKind, scope},
-};
+use warren_model::Nick;
+use warren_net::internal::{connections::table::ConnectionTable, relay::throttling::QuotaKind, scope};
 
 /// The path of one connection to a peer.
 #[derive(Clone, Debug)]
@@ -206,8 +203,9 @@ impl WhyRelayed {
 
 #[cfg(test)]
 mod tests {
+    use warren_net::internal::connections::table::{ConnectedPeer, Connection};
+
     use super::*;
-    use crate::net::connections::table::{ConnectedPeer, Connection};
 
     /// Adds a connection to the table, and returns its ID.
     fn connect(table: &mut ConnectionTable, peer: PeerId, number: usize, addr: &str) -> ConnectionId {

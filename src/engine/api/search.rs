@@ -3,10 +3,8 @@
 //! The node scans one slice of the history at a time, so that it can handle other events in between.
 //! `scanning.rs` passes this state to the node again for each slice.
 
-use crate::base::{
-    base64,
-    model::{Message, MessageId, Room, Timestamp, words::Words},
-};
+use warren_base::base64;
+use warren_model::{Message, MessageId, Room, Timestamp, words::Words};
 
 /// Total size of the hits at which a search stops, in bytes. JSON's escapes can make them six times as large.
 /// Even then the answer fits into the message that is sent to an operator.

@@ -2,17 +2,16 @@
 
 use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;
+use warren_model::metrics::{Histogram, RoomCounts};
 
 use super::{Handle, MainlineStatus, Stats};
-pub(crate) use crate::base::metrics::{Histogram, RoomCounts};
-use crate::{
-    base::model::{HistoryExtent, Room},
-    engine::relay_services::Refusals,
-    net::{
-        named_hosts::NamedHost,
-        nat::report::{NatSummary, StunCounts},
-    },
+use warren_model::{HistoryExtent, Room};
+use warren_net::internal::{
+    named_hosts::NamedHost,
+    nat::report::{NatSummary, StunCounts},
 };
+
+use crate::engine::relay_services::Refusals;
 
 /// A request for a snapshot: the channel for the answer.
 pub(crate) type SnapshotRequest = Sender<SnapshotAnswer>;
@@ -32,7 +31,7 @@ pub(crate) type By<const N: usize> = Vec<([&'static str; N], u64)>;
 /// All counters. Those without "since the start" are current values.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
-    /// In the order of joining, at most [`crate::base::model::limits::ROOMS`].
+    /// In the order of joining, at most [`warren_model::limits::ROOMS`].
     pub rooms: Vec<RoomSnapshot>,
     /// The open connections, by transport and path.
     pub connections: By<2>,

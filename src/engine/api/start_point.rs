@@ -10,14 +10,16 @@
 //! steady clock. Its start is the wall-clock time from which it wants messages, which lies before the
 //! beginning if the reader has asked for earlier messages.
 
-use super::Start;
-use crate::base::model::{
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
     Timestamp,
     batch::{Batch, Origin},
-    cursor::{Author, Beginning, Cursor, Mark, Position, SequenceNumber, Skipped, author_of},
+    cursor::{Author, Beginning, Cursor, Mark, Position, Skipped, author_of},
     dating::{Dating, Steady},
     limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
 };
+
+use super::Start;
 
 /// How far a cursor's start can seem to lie from the moment at which it was set. The start is the millisecond
 /// before, and each of the two clocks is rounded to milliseconds.

@@ -3,15 +3,12 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
-
-use crate::{
-    base::model::{Nick, Room},
-    net::{
-        connections::table::{ConnectedPeer, ConnectionTable},
-        named_hosts::NamedHost,
-        nat::{report::Reachability, uplink_report::UplinkInfo},
-        relay::throttling::QuotaKind,
-    },
+use warren_model::{Nick, Room};
+use warren_net::internal::{
+    connections::table::{ConnectedPeer, ConnectionTable},
+    named_hosts::NamedHost,
+    nat::{report::Reachability, uplink_report::UplinkInfo},
+    relay::throttling::QuotaKind,
 };
 
 /// A connected peer.

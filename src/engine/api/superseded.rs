@@ -6,12 +6,11 @@ use std::{
     ops::Range,
 };
 
-use crate::base::{
-    flat::FlatMap,
-    model::{
-        Timestamp,
-        cursor::{Author, Cursor, Position, SequenceNumber, SourceRange},
-    },
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Timestamp,
+    cursor::{Author, Cursor, Position, SourceRange},
 };
 
 /// Maximum number of pairs of author and subject, at 40 bytes each. Several large Zigbee networks have fewer. Beyond

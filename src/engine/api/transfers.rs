@@ -1,12 +1,10 @@
 //! The commands and states of file transfers between two peers, as frontends see them.
 
 use libp2p::PeerId;
+use warren_model::{Nick, PeerName};
 
 use super::route::Route;
-use crate::base::{
-    files::traits::FileMetadata,
-    model::{Nick, PeerName},
-};
+use crate::base::files::traits::FileMetadata;
 
 /// A command about files. The answer is `Answer::Transfers`.
 #[derive(Clone, Debug)]

@@ -7,15 +7,11 @@ use std::{fmt::Debug, io, sync::Arc};
 use async_channel::Sender;
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
+use warren_base::mutex::Mutex;
+use warren_model::{Nick, PeerName};
 
 use super::{Refusal, duplex::Duplex};
-use crate::{
-    base::{
-        model::{Nick, PeerName},
-        mutex::Mutex,
-    },
-    engine::settings::{ForwardEnds, ForwardRule, Grantee, Port, Service},
-};
+use crate::engine::settings::{ForwardEnds, ForwardRule, Grantee, Port, Service};
 
 /// How the user of a local client has reached this machine.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,6 +4,10 @@
 //! if its answer is only shown to a user or checked for success: use [`Handle::request`] for that.
 
 use libp2p::PeerId;
+use warren_model::{
+    Content, Invitation, Message, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
+    invitation::terms::Terms, roster_name::RosterName,
+};
 
 use super::{
     Answer, Command, ContactCommand, Diagnosis, Direct, Earlier, FileCommand, Handle, Holder, MailCommand,
@@ -14,10 +18,6 @@ use super::{
     payload::{LargePayload, PayloadCommand},
     roster::{RosterAnswer, RosterCommand, if_private},
     search::Search,
-};
-use crate::base::model::{
-    Content, Invitation, Message, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
-    invitation::terms::Terms, roster_name::RosterName,
 };
 
 /// A room that the node has joined.

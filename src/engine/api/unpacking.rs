@@ -1,10 +1,8 @@
 //! Converts a message of a room's log to the event for its readers.
 
+use warren_model::{Message, batch::Origin, features, leaf};
+
 use super::Event;
-use crate::base::{
-    features,
-    model::{Message, batch::Origin, leaf},
-};
 
 /// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes an
 /// `Event::Gap`.

@@ -1,7 +1,7 @@
 //! Tracks a reader's progress through the retained messages of a room. The readers are the MQTT server, and
 //! clients that follow a room with its retained messages.
 
-use crate::base::model::{MessageId, Timestamp};
+use warren_model::{MessageId, Timestamp};
 
 /// A position in the retained messages: after the entry with this time and ID.
 pub(crate) type Bookmark = (Timestamp, MessageId);

@@ -10,13 +10,15 @@ use std::{
     path::Path,
 };
 
+use warren_base::text_input;
+
 use super::{
     Result, cannot, names,
     places::{self, ExternalPaths, OptionFiles},
     shown,
 };
 use crate::{
-    base::{files, logs, text_input},
+    base::{files, logs},
     engine::settings::Kept,
 };
 

@@ -6,11 +6,13 @@
 use std::path::Path;
 
 use libp2p::PeerId;
+use warren_base::{store, text_input};
+use warren_model::{Room, features, identity};
 use zeroize::Zeroizing;
 
 use super::names;
 use crate::{
-    base::{features, files::exceptions::printable, identity, model::Room, store, text_input},
+    base::files::exceptions::printable,
     engine::{direct, rooms::private, settings::contacts::ContactList},
 };
 

@@ -6,15 +6,15 @@ use std::{
     path::{Component, Path},
 };
 
+use warren_base::hash::sha256;
+use warren_model::identity;
+use warren_net::internal::fuzzing::{key, round_trip, with_file};
+
 use super::{
     format::{Reader, Writer},
     places::ExternalPaths,
 };
-use crate::{
-    base::{files::traits::FileMetadata, hash::sha256, identity},
-    engine::settings::Kept,
-    net::fuzzing::{key, round_trip, with_file},
-};
+use crate::{base::files::traits::FileMetadata, engine::settings::Kept};
 
 /// The input lacks the hash, which a fuzzer could not find.
 pub(crate) fn read(input: &[u8]) -> bool {

@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use libp2p::PeerId;
+use warren_base::store;
+use warren_model::identity;
 
 use super::{
     Result, names,
@@ -11,7 +13,7 @@ use super::{
     shown,
 };
 use crate::{
-    base::{files::durable::dir_of, identity, store},
+    base::files::durable::dir_of,
     engine::settings::{IdentitySource, Kept},
 };
 

@@ -1,6 +1,8 @@
 //! The file names that backup and restore treat specially. Every other file is copied as it is.
 
-use crate::base::{files, identity::RESTORE_STAGE};
+use warren_model::identity::RESTORE_STAGE;
+
+use crate::base::files;
 
 /// The folder in a backup that holds the state directory.
 pub(super) const STATE: &str = "state";

@@ -18,14 +18,17 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
+use warren_base::{
+    errands,
+    faults::FaultList,
+    store::{self, StateFile},
+};
+
 use super::names;
 use crate::{
     base::{
-        errands,
-        faults::FaultList,
         files::{self, durable},
         limits::DISK_PATIENCE,
-        store::{self, StateFile},
     },
     engine::settings::{IdentitySource, Kept},
 };

@@ -3,9 +3,11 @@
 
 use std::path::Path;
 
+use warren_base::store;
+
 use super::{Result, shown, stage::Stage};
 use crate::{
-    base::{logs, store},
+    base::logs,
     engine::removed::{COPY_FILE, FILE, FILE_BYTES, RemovedDevices},
 };
 

@@ -13,6 +13,8 @@ use std::{
 };
 
 use rustix::{fs::FlockOperation, io::Errno};
+use warren_base::store;
+use warren_model::Room;
 
 use super::{
     Contents, Result,
@@ -23,7 +25,7 @@ use super::{
     stage::Stage,
 };
 use crate::{
-    base::{files, model::Room, store},
+    base::files,
     engine::{rooms::endings, settings::Kept},
 };
 

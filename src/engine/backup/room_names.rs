@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
+use warren_base::{store, text_input};
+use warren_model::Room;
+
 use super::{Contents, Result, names, stage::Stage};
-use crate::{
-    base::{model::Room, store, text_input},
-    engine::{
-        rooms::{known_names, limits::ROOM_NAMES_FILE_BYTES},
-        settings::is_lobby,
-    },
+use crate::engine::{
+    rooms::{known_names, limits::ROOM_NAMES_FILE_BYTES},
+    settings::is_lobby,
 };
 
 /// Marks the staged list as restored, and adds the public rooms that only other files of the backup know. Up to

@@ -20,6 +20,8 @@ use rustix::{
     fs::{AtFlags, Dir, FlockOperation, Mode, OFlags},
     io::Errno,
 };
+use warren_base::{store, text_input};
+use warren_model::identity::RESTORE_STAGE;
 
 use super::{
     Result, cannot,
@@ -28,11 +30,7 @@ use super::{
     taking::each_entry,
 };
 use crate::{
-    base::{
-        files::{self, archive::open_in, durable, traits::Kind},
-        identity::RESTORE_STAGE,
-        store, text_input,
-    },
+    base::files::{self, archive::open_in, durable, traits::Kind},
     engine::removed,
 };
 

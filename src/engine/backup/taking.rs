@@ -18,6 +18,8 @@ use std::{
 
 use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
+use warren_base::store;
+use warren_model::{Timestamp, features, identity};
 
 use super::{
     Contents, Result, cannot, configuration,
@@ -28,11 +30,8 @@ use super::{
 };
 use crate::{
     base::{
-        features,
         files::{self, backup_mark::is_backup_file, exceptions::printable, traits::FileMetadata},
-        identity, logs,
-        model::Timestamp,
-        store,
+        logs,
     },
     engine::{
         blobs,

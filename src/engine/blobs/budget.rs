@@ -8,15 +8,16 @@
 
 use std::{io, time::Instant};
 
+use warren_base::{
+    faults::{Kind, faults},
+    memory::{Usage, limits::LARGE_VALUES},
+};
+
 use super::{
     Blobs, Outcome, View,
     cache::{Entry, Need, NoSpace, Rank},
     disk::Survey,
     limits,
-};
-use crate::base::{
-    faults::{Kind, faults},
-    memory::{Usage, limits::LARGE_VALUES},
 };
 
 /// Upper bound on the disk budget that `--keep-disk` can set, so that no sum of sizes overflows.

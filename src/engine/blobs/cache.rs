@@ -14,18 +14,14 @@ use std::{
 
 use futures::future::BoxFuture;
 use libp2p::PeerId;
+use warren_base::store::DriveFile;
+use warren_model::{Room, Timestamp, cursor::Author, dating::Steady, large::PayloadId};
 
 use super::{Reply, limits};
-use crate::{
-    base::{
-        model::{Room, Timestamp, cursor::Author, dating::Steady, large::PayloadId},
-        store::DriveFile,
-    },
-    engine::{
-        api::Pieces,
-        limits::LARGE_BYTES,
-        rooms::{Claim, Referrer},
-    },
+use crate::engine::{
+    api::Pieces,
+    limits::LARGE_BYTES,
+    rooms::{Claim, Referrer},
 };
 
 /// The cache may have `budget / PAYLOAD_ENTRY_BYTES` entries, within [`limits::PAYLOAD_ENTRY_BOUNDS`]. An

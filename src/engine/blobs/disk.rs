@@ -21,6 +21,18 @@ use std::{
 
 use futures::future::BoxFuture;
 use rustix::io::Errno;
+use warren_base::{
+    base64,
+    faults::FaultList,
+    hash::sha256,
+    mutex::Mutex,
+    store::{self, Drive, DriveFile},
+};
+use warren_model::{
+    Room,
+    cursor::Author,
+    large::{PayloadId, read_short, write_short},
+};
 
 use super::{
     cache::{ATTACHMENT_BIT, Cache, Draft, Entry, Expiry, State},
@@ -28,19 +40,7 @@ use super::{
     wire::Offered,
 };
 use crate::{
-    base::{
-        base64,
-        faults::FaultList,
-        files,
-        hash::sha256,
-        model::{
-            Room,
-            cursor::Author,
-            large::{PayloadId, read_short, write_short},
-        },
-        mutex::Mutex,
-        store::{self, Drive, DriveFile},
-    },
+    base::files,
     engine::{
         api::Pieces,
         limits::{LARGE_BYTES, PAYLOAD_PIECE_BYTES},

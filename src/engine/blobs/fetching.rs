@@ -9,6 +9,9 @@
 use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
 use libp2p::{PeerId, Stream};
+use warren_base::{backoff::Backoff, timeout::io_timeout};
+use warren_model::{Room, cursor::author_of, metrics::PayloadLoss};
+use warren_net::internal::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk};
 
 use super::{
     Blobs, Outcome, View,
@@ -17,18 +20,11 @@ use super::{
     wire::{self, Question},
 };
 use crate::{
-    base::{
-        backoff::Backoff,
-        logs,
-        metrics::PayloadLoss,
-        model::{Room, cursor::author_of},
-        timeout::io_timeout,
-    },
+    base::logs,
     engine::{
         api::{Pieces, Refusal},
         limits::HISTORY_YOUNG,
     },
-    net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
 /// Maximum number of large payloads that are fetched at once. The limit is doubled for large payloads that

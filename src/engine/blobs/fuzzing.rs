@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use warren_gossip::internal::message_id;
+use warren_model::large::{Large, PayloadId};
+use warren_net::internal::fuzzing::script;
+
 use super::{cache::Draft, disk, wire};
-use crate::{
-    base::model::large::{Large, PayloadId},
-    engine::{api::Pieces, limits},
-    net::{fuzzing::script, gossip::message_id},
-};
+use crate::engine::{api::Pieces, limits};
 
 /// Gives the same bytes to each parser, and as a stream to both sides of a transfer.
 ///

@@ -3,13 +3,14 @@
 
 use std::time::Instant;
 
-use super::limits;
-use crate::base::{
+use warren_base::{
     faults::{FaultList, Kind, faults},
-    logs,
-    metrics::PayloadLoss,
     rate_limit::Tally,
 };
+use warren_model::metrics::PayloadLoss;
+
+use super::limits;
+use crate::base::logs;
 
 /// The text of the warning for each [`PayloadLoss`], in the order of its variants.
 const WARNINGS: [&str; PayloadLoss::WORDS.len()] = [

@@ -9,6 +9,7 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::Room;
 
 use super::{
     Blobs, Reply, View,
@@ -18,7 +19,7 @@ use super::{
     wire::{self, Offered, Question},
 };
 use crate::{
-    base::{logs, model::Room},
+    base::logs,
     engine::{
         api::{Refusal, reply},
         rooms::limits::CONFIRM_PATIENCE,

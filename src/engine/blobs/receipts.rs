@@ -11,12 +11,10 @@ use std::{
 
 use async_channel::Receiver;
 use futures::StreamExt;
+use warren_model::Room;
 
 use super::{Blobs, Reply};
-use crate::{
-    base::model::Room,
-    engine::api::{Answer, LargePayload, Refusal, Storage, reply},
-};
+use crate::engine::api::{Answer, LargePayload, Refusal, Storage, reply};
 
 /// An answer that has not been passed on to its client yet.
 pub(super) struct Receipt {

@@ -8,6 +8,8 @@
 use std::{io, sync::Arc};
 
 use libp2p::{PeerId, Stream};
+use warren_model::{Room, cursor::author_of};
+use warren_net::internal::{protocols::Caller, unread::bulk::mark_bulk};
 
 use super::{
     Blobs, Outcome, View,
@@ -15,10 +17,6 @@ use super::{
     disk::is_unavailable,
     limits,
     wire::{self, Offered, Question},
-};
-use crate::{
-    base::model::{Room, cursor::author_of},
-    net::{protocols::Caller, unread::bulk::mark_bulk},
 };
 
 impl Blobs {

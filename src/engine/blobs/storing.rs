@@ -14,6 +14,12 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use warren_base::{
+    faults::{Kind, faults},
+    store::Retry,
+};
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId, metrics::PayloadLoss};
 
 use super::{
     Blobs, Outcome, Reply, View,
@@ -21,19 +27,10 @@ use super::{
     disk::is_unavailable,
     limits,
 };
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        metrics::PayloadLoss,
-        model::{Room, cursor::author_of, dating::Steady, large::PayloadId},
-        store::Retry,
-    },
-    engine::{
-        api::{Answer, LargePayload, Pieces, Refusal, reply},
-        limits::PAYLOAD_PIECE_BYTES,
-        rooms::history::limits::HISTORY_SAVE,
-    },
-    net::gossip::limits::PUBLISH_PATIENCE,
+use crate::engine::{
+    api::{Answer, LargePayload, Pieces, Refusal, reply},
+    limits::PAYLOAD_PIECE_BYTES,
+    rooms::history::limits::HISTORY_SAVE,
 };
 
 /// How long a large payload is kept while the message that refers to it has not been delivered. It is longer

@@ -5,6 +5,8 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use libp2p::identity::Keypair;
 use proptest::prelude::*;
 use smol::future::{block_on, zip};
+use warren_base::testing::duplex;
+use warren_model::{Content, Data, Pass, Timestamp, envelope, large::Large};
 
 use super::{
     cache::{Need, NoSpace, State},
@@ -12,15 +14,7 @@ use super::{
     wire::Window,
     *,
 };
-use crate::{
-    base::model::{Content, Data, Timestamp, large::Large},
-    engine::{
-        api::Pieces,
-        limits::PAYLOAD_PIECE_BYTES,
-        rooms::{Claim, envelope, history::Pass},
-    },
-    tests::duplex,
-};
+use crate::engine::{api::Pieces, limits::PAYLOAD_PIECE_BYTES, rooms::Claim};
 
 const KB: usize = 1024;
 
@@ -44,7 +38,8 @@ impl Story {
     /// A reference arrives. A current one has the subject `count`.
     fn hear(&mut self, room: &str, author: u64, kb: usize, rank: Rank) -> usize {
         (self.now, self.count) = (self.now + Duration::from_secs(61), self.count + 1);
-        let id = PayloadId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
+        let id =
+            PayloadId { size: kb * KB, hash: warren_gossip::internal::message_id(&self.count.to_be_bytes()) };
         let at = self.cache.find_or_insert(&room.parse().expect("a room"), id, author, self.now);
         let entry = &mut self.cache.entries[at];
         entry.time = Timestamp::from_ms(self.count);
@@ -238,7 +233,10 @@ fn no_payload_is_named_to_a_peer_without_the_proof() {
     };
     let (asked, heard) = block_on(zip(ask, answer));
     assert!(asked == Err(io::ErrorKind::PermissionDenied) && heard.is_err());
-    assert!(block_on(wire::receive(&mut crate::net::fuzzing::script(&[0, 3, 1]))).is_err(), "a cut message");
+    assert!(
+        block_on(wire::receive(&mut warren_net::internal::fuzzing::script(&[0, 3, 1]))).is_err(),
+        "a cut message"
+    );
 }
 
 /// In virtual time, on a line with one queue.

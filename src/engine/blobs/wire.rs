@@ -31,21 +31,17 @@ use std::{
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::StreamProtocol;
 use smol::future;
+use warren_base::timeout::io_timeout;
+use warren_model::{
+    Pass, Room, Timestamp,
+    large::{PayloadId, read_short, write_short},
+};
 
 use super::{
     cache::{Draft, Rank},
     limits,
 };
-use crate::{
-    base::{
-        model::{
-            Room, Timestamp,
-            large::{PayloadId, read_short, write_short},
-        },
-        timeout::io_timeout,
-    },
-    engine::{api::Pieces, rooms::history::Pass},
-};
+use crate::engine::api::Pieces;
 
 /// Maximum number of pieces that have been requested and have not arrived. It is enough for 80 Mbit/s at 100
 /// ms.

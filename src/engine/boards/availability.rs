@@ -16,9 +16,10 @@ use std::{
 };
 
 use futures::channel::oneshot;
+use warren_base::{faults::FaultList, store::StateFile, text_input};
 
 use crate::{
-    base::{faults::FaultList, logs, store::StateFile, text_input},
+    base::logs,
     engine::{
         api::boards::{Hold, HoldStatus, Terms},
         settings::jobs::{STOP_TIME, TimeLimits, lease_time},
@@ -231,8 +232,10 @@ fn parse_hold(line: &str) -> Option<Hold> {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::peer;
+
     use super::*;
-    use crate::{base::files::TestDir, engine::settings::jobs::ABSENCE, tests::peer};
+    use crate::{base::files::TestDir, engine::settings::jobs::ABSENCE};
 
     #[test]
     fn a_hold_outlasts_a_restart_for_as_long_as_its_holder_waits() {

@@ -10,11 +10,9 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::limits::MEMBERS;
 
-use crate::{
-    base::model::limits::MEMBERS,
-    engine::{api::boards::Suspect, settings::Service},
-};
+use crate::engine::{api::boards::Suspect, settings::Service};
 
 /// The rest after the first failure. A test that really fails costs at most this.
 const FIRST_REST: Duration = Duration::from_secs(2);
@@ -98,8 +96,9 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::peer;
+
     use super::*;
-    use crate::tests::peer;
 
     fn fail(failures: &mut Failures, now: Instant) {
         failures.on_given(Service::Exec, peer(1), now);

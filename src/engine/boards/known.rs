@@ -6,15 +6,10 @@
 use std::path::Path;
 
 use libp2p::PeerId;
-
-use crate::base::{
-    faults::FaultList,
-    model::{
-        limits::{MEMBERS, PEER_ID_CHARS},
-        profile::{self, Profile},
-    },
-    store::StateFile,
-    text_input,
+use warren_base::{faults::FaultList, store::StateFile, text_input};
+use warren_model::{
+    limits::{MEMBERS, PEER_ID_CHARS},
+    profile::{self, Profile},
 };
 
 const HEADER: &str = "warren known boards 1";

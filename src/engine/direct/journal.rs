@@ -20,20 +20,18 @@
 use std::{io, path::Path};
 
 use libp2p::PeerId;
+use warren_base::{
+    faults::FaultList,
+    hash::sha256,
+    store::{StateFile, Written},
+};
+use warren_model::Nick;
 
 use super::{
     limits,
     store::{Store, StoredMessage},
 };
-use crate::{
-    base::{
-        faults::FaultList,
-        hash::sha256,
-        model::Nick,
-        store::{StateFile, Written},
-    },
-    engine::{api::MailState, directory::Seen},
-};
+use crate::engine::{api::MailState, directory::Seen};
 
 /// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;

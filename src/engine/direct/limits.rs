@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
+use warren_model::limits::ENVELOPE_BYTES;
+
+use crate::engine::limits::MAILBOX_OWNERS;
 
 /// Maximum size of each box. The boxes are the unread direct messages, the outbox, and at a mailbox the
 /// direct messages that it holds for one peer.

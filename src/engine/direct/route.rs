@@ -8,9 +8,10 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::backoff::Backoff;
 
 use super::{limits, store::StoredMessage};
-use crate::{base::backoff::Backoff, engine::api::MailState};
+use crate::engine::api::MailState;
 
 /// The pauses between failed offers.
 const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, MAIL_RETRY_DOUBLINGS);

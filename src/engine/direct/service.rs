@@ -18,6 +18,20 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream, identity::Keypair};
 use prost::Message as _;
 use smol::future;
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    flat::FlatMap,
+    rate_limit::{Bucket, Rate},
+};
+use warren_model::{
+    PeerName,
+    envelope::{self, Body, Envelope},
+    limits::TEXT_BYTES,
+};
+use warren_net::internal::{
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    resolved::Resolution,
+};
 
 use self::sending::ActiveRoute;
 use super::{
@@ -27,28 +41,15 @@ use super::{
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        flat::FlatMap,
-        logs,
-        model::{PeerName, limits::TEXT_BYTES},
-        rate_limit::{Bucket, Rate},
-    },
+    base::logs,
     engine::{
         api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
         directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
         peering::Connections,
         removed,
-        rooms::{
-            Rooms,
-            envelope::{self, Body, Envelope},
-        },
+        rooms::Rooms,
         settings::MailConfig,
-    },
-    net::{
-        protocols::{Caller, Protocol, StreamEvent, Streams},
-        resolved::Resolution,
     },
 };
 

@@ -21,15 +21,13 @@ use libp2p::{
     identity::{Keypair, PublicKey},
 };
 use prost::Message as _;
-
-use crate::{
-    base::model::{Nick, Timestamp},
-    engine::rooms::{
-        envelope::{self, Body, Envelope, Header},
-        private::sealed,
-    },
-    net::scope::peer_of,
+use warren_model::{
+    Nick, Timestamp,
+    envelope::{self, Body, Envelope, Header},
 };
+use warren_net::internal::scope::peer_of;
+
+use crate::engine::rooms::private::sealed;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
 

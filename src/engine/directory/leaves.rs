@@ -3,13 +3,11 @@
 //! The directory reads the leaves through [`LeafList`], which `engine/leaves` implements.
 
 use libp2p::PeerId;
+use warren_model::{Nick, PeerName, Room, leaf, limits::PEER_ID_END, roster_name::are_alike};
 
-use crate::{
-    base::model::{Nick, PeerName, Room, leaf, limits::PEER_ID_END, roster_name::are_alike},
-    engine::{
-        api::{Refusal, roster::LeafState},
-        rooms::Rooms,
-    },
+use crate::engine::{
+    api::{Refusal, roster::LeafState},
+    rooms::Rooms,
 };
 
 /// The source from which the directory learns of leaves.

@@ -6,15 +6,13 @@
 //! A present device is one that has not been removed, whether or not it is online.
 
 use libp2p::PeerId;
+use warren_model::{
+    Nick, PeerName, PeerNameError,
+    roster_name::{RosterName, are_alike},
+};
 
 use super::Seen;
-use crate::{
-    base::model::{
-        Nick, PeerName, PeerNameError,
-        roster_name::{RosterName, are_alike},
-    },
-    engine::api::roster::{Device, Roster},
-};
+use crate::engine::api::roster::{Device, Roster};
 
 /// Returns the devices that a word means in all rosters together: one device, or those of a person. The
 /// result is empty if no roster has that name.
@@ -177,8 +175,9 @@ pub(super) fn matches_nick_or_id(word: &Nick, peer: &PeerId, nick: Option<&Nick>
 
 #[cfg(test)]
 mod tests {
+    use warren_model::Role;
+
     use super::*;
-    use crate::base::model::Role;
 
     /// A word with a slash is a name, and another one a nickname. A `-` before it marks a removed device.
     fn roster(words: &str) -> Roster {

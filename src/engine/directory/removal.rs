@@ -1,17 +1,15 @@
 //! Resolves the name in `warren remove NAME`, which without a room means a device wherever this node knows it.
 
 use libp2p::PeerId;
+use warren_model::{MuteError, Nick, PeerName, PeerNameError, Role};
 
 use super::{Directory, PeerSet, people};
-use crate::{
-    base::model::{MuteError, Nick, PeerName, PeerNameError, Role},
-    engine::{
-        api::{
-            Refusal,
-            roster::{LeafState, Roster},
-        },
-        settings::{Grantee, contacts::ContactList},
+use crate::engine::{
+    api::{
+        Refusal,
+        roster::{LeafState, Roster},
     },
+    settings::{Grantee, contacts::ContactList},
 };
 
 impl Directory<'_> {

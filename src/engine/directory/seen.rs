@@ -5,8 +5,9 @@
 //! that has it.
 
 use libp2p::PeerId;
+use warren_model::Nick;
 
-use crate::{base::model::Nick, engine::limits};
+use crate::engine::limits;
 
 pub(crate) struct SeenPeer {
     pub(crate) peer: PeerId,

@@ -4,15 +4,13 @@
 //! and `ce11ar` can still be two devices, and a typing error can turn one name into the other.
 
 use libp2p::PeerId;
+use warren_model::{
+    Nick, PeerName, label,
+    roster_name::{canonical, composed},
+};
 
 use super::{Directory, PeerSet, people};
-use crate::{
-    base::model::{
-        Nick, PeerName, label,
-        roster_name::{canonical, composed},
-    },
-    engine::api::Refusal,
-};
+use crate::engine::api::Refusal;
 
 /// How well a word spells a name. The variants are ordered from the worst to the best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,8 @@
 //! The kinds of a leaf's active faults, which the leaf reports to its hub.
 
+use warren_base::faults::Kind;
+
 use super::wire::FaultReport;
-use crate::base::faults::Kind;
 
 /// A bit set of fault kinds, small enough for a hub to keep one for each leaf.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

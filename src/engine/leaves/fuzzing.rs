@@ -1,6 +1,8 @@
 //! What `tests/fuzz` puts into the files of hubs and leaves, and into their streams.
 
 use prost::Message;
+use warren_model::{Subject, leaf};
+use warren_net::internal::fuzzing::{key, round_trip};
 
 use super::{
     Registry, Uplink,
@@ -8,11 +10,7 @@ use super::{
     registry::{NameUse, hash_of},
     wire::{Frame, Greeting},
 };
-use crate::{
-    base::model::{Subject, leaf},
-    engine::rooms::{BridgedMessage, FarEnd},
-    net::fuzzing::{key, round_trip},
-};
+use crate::engine::rooms::{BridgedMessage, FarEnd};
 
 pub(crate) fn file(input: &[u8]) -> bool {
     round_trip(input, &|bytes| {

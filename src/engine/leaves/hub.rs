@@ -7,6 +7,21 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
+use warren_base::{
+    faults::{ActiveFault, FaultList, Kind, faults},
+    random,
+    store::StateFile,
+};
+use warren_model::{
+    Nick, Role, Room, Secret, Subject,
+    cursor::author_of,
+    invitation::{
+        secret::Seed,
+        terms::{InvitationId, Terms},
+    },
+    label, leaf,
+    roster_name::RosterName,
+};
 
 use super::{
     links::{LinkOutput, Links, fault_subject},
@@ -15,22 +30,7 @@ use super::{
     wire::Greeting,
 };
 use crate::{
-    base::{
-        faults::{ActiveFault, FaultList, Kind, faults},
-        logs,
-        model::{
-            Nick, Role, Room, Secret, Subject,
-            cursor::author_of,
-            invitation::{
-                secret::Seed,
-                terms::{InvitationId, Terms},
-            },
-            label, leaf,
-            roster_name::RosterName,
-        },
-        random,
-        store::StateFile,
-    },
+    base::logs,
     engine::{
         api::{
             Refusal,

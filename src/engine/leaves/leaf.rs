@@ -7,6 +7,17 @@ use std::time::{Duration, Instant};
 
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{
+    backoff::Backoff,
+    faults::{FaultList, Kind, faults},
+    spelling::unprintable,
+    store::StateFile,
+};
+use warren_model::{
+    Invitation, Nick, Room,
+    leaf::{self, LeafRoom, Renamed},
+    profile::Profile,
+};
 
 use super::{
     links::{LinkOutput, Links},
@@ -14,22 +25,9 @@ use super::{
     uplink::Uplink,
     wire::Greeting,
 };
-use crate::{
-    base::{
-        backoff::Backoff,
-        faults::{FaultList, Kind, faults},
-        model::{
-            Invitation, Nick, Room,
-            leaf::{self, LeafRoom, Renamed},
-            profile::Profile,
-            unprintable,
-        },
-        store::StateFile,
-    },
-    engine::{
-        api::{Answer, Refusal, reply},
-        rooms::{FarEnd, Rooms, limits::CONFIRM_PATIENCE},
-    },
+use crate::engine::{
+    api::{Answer, Refusal, reply},
+    rooms::{FarEnd, Rooms, limits::CONFIRM_PATIENCE},
 };
 
 /// Pauses between a leaf's calls to a hub that refuses it.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::base::model::limits::TEXT_BYTES;
+use warren_model::limits::TEXT_BYTES;
 
 /// Maximum number of leaves of one hub. Each commit of the hub stores about 50 bytes for each leaf.
 pub(super) const LEAVES: usize = 4096;

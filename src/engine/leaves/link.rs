@@ -14,6 +14,14 @@ use std::{
 };
 
 use async_channel::Sender;
+use warren_model::{
+    Subject,
+    cursor::Mark,
+    dating::{self, Steady, millis},
+    leaf,
+    limits::TEXT_BYTES,
+    provenance::{Epoch, Source},
+};
 
 use super::{
     fault_kinds::FaultKinds,
@@ -25,16 +33,9 @@ use super::{
 };
 use crate::{
     base::logs,
-    base::model::{
-        Subject,
-        cursor::Mark,
-        dating::{self, Steady, millis},
-        leaf,
-        limits::TEXT_BYTES,
-    },
     engine::{
         api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, Epoch, FarEnd, MissingMessages, Progress, Read, Source},
+        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, MissingMessages, Progress, Read},
     },
 };
 

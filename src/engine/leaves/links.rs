@@ -16,6 +16,18 @@ use std::{
 
 use async_channel::Receiver;
 use libp2p::PeerId;
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    flat::{FlatMap, FlatSet},
+    rate_limit::{self, Bucket, Rate},
+};
+use warren_model::{
+    Room, Subject,
+    cursor::{Mark, author_of},
+    features, leaf,
+    profile::Profile,
+    space::Cost,
+};
 
 use super::{
     fault_kinds::FaultKinds,
@@ -25,23 +37,13 @@ use super::{
     wire::{Frame, Greeting},
 };
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        features,
-        flat::{FlatMap, FlatSet},
-        logs,
-        model::{
-            Room, Subject,
-            cursor::{Mark, author_of},
-            leaf,
-            profile::Profile,
-            space::Cost,
-        },
-        rate_limit::{self, Bucket, Rate},
-    },
+    base::logs,
     engine::{
         api::{Answer, LargePayload, Refusal},
-        rooms::{Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read},
+        rooms::{
+            Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read,
+            history::log::capacity::cost_of_private_value,
+        },
     },
 };
 
@@ -600,7 +602,7 @@ fn limit_retained(
         let used: usize = others.map(|(_, bytes)| leaf::retained_cost(*bytes)).sum();
         let is_within_quota = used + leaf::retained_cost(size) <= leaf::RETAINED_BYTES;
         let needs_space = retained.iter().all(|(other, bytes)| *other != subject || *bytes < size);
-        let cost = Cost::of_private_value(message.subject.len() + size, false);
+        let cost = cost_of_private_value(message.subject.len() + size, false);
         // An empty payload deletes the retained message, which is always allowed.
         message.is_retained = message.bytes.is_empty()
             || !needs_space

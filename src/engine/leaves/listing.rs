@@ -4,20 +4,16 @@
 //! the links.
 
 use libp2p::PeerId;
+use warren_base::optional::Optional;
+use warren_model::{
+    Nick, Room,
+    leaf::{self, LinkState},
+};
 
 use super::{Leaves, registry::Registry};
-use crate::{
-    base::{
-        features::Optional,
-        model::{
-            Nick, Room,
-            leaf::{self, LinkState},
-        },
-    },
-    engine::{
-        directory::leaves::{LeafEntry, LeafList},
-        rooms::Rooms,
-    },
+use crate::engine::{
+    directory::leaves::{LeafEntry, LeafList},
+    rooms::Rooms,
 };
 
 impl Leaves {

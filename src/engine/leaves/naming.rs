@@ -5,9 +5,9 @@
 
 use libp2p::{PeerId, identity::Keypair};
 use prost::Message as _;
+use warren_model::{Room, cursor::Author, invitation::terms::InvitationId, leaf};
 
 use super::registry::{Enrolment, hash_of};
-use crate::base::model::{Room, cursor::Author, invitation::terms::InvitationId, leaf};
 
 /// Bytes of the tag with which a proof begins. A forger can only guess, with one call for each try.
 const TAG_BYTES: usize = 16;
@@ -61,8 +61,10 @@ impl Naming {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::room;
+    use warren_net::internal::fuzzing::key;
+
     use super::*;
-    use crate::{net::fuzzing::key, tests::room};
 
     #[test]
     fn a_proof_holds_only_unchanged_and_for_its_hub_leaf_and_room() {

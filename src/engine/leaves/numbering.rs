@@ -1,10 +1,9 @@
 //! Passes the [`Source`]s of a leaf's readings over a link. Most readings have the number after that of the
 //! reading before, so the leaf leaves their sources out, and the hub counts along. It does no I/O.
 
-use crate::{
-    base::model::cursor::Author,
-    engine::rooms::{BridgedMessage, Source},
-};
+use warren_model::{cursor::Author, provenance::Source};
+
+use crate::engine::rooms::BridgedMessage;
 
 /// The state of one link's readings, at either end.
 #[derive(Default)]

@@ -12,6 +12,9 @@ use futures::{
 };
 use libp2p::{PeerId, Stream};
 use smol::{future, lock::Semaphore};
+use warren_base::{mutex::Mutex, timeout::io_timeout};
+use warren_model::{Room, Subject, large::Large};
+use warren_net::internal::protocols::frame;
 
 use super::{
     limits,
@@ -19,18 +22,12 @@ use super::{
     wire::{Frame, Greeting, Piece},
 };
 use crate::{
-    base::{
-        logs,
-        model::{Room, Subject, large::Large},
-        mutex::Mutex,
-        timeout::io_timeout,
-    },
+    base::logs,
     engine::{
         api::{Handle, LargePayload, Refusal},
         limits::PAYLOAD_PIECE_BYTES,
         rooms::BridgedMessage,
     },
-    net::protocols::frame,
 };
 
 /// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.

@@ -19,28 +19,25 @@
 use std::{collections::VecDeque, fmt::Write, path::Path};
 
 use libp2p::PeerId;
+use warren_base::{
+    base64,
+    faults::FaultList,
+    flat::FlatMap,
+    hash::sha256,
+    memory,
+    store::{StateFile, Written},
+    text_input,
+};
+use warren_model::{
+    Nick, Room,
+    cursor::{Author, author_of},
+    invitation::terms::InvitationId,
+    label, leaf,
+    limits::PEER_ID_CHARS,
+};
 
 use super::{limits, wire::Greeting};
-use crate::engine::api::roster::LeafState;
-use crate::{
-    base::{
-        base64,
-        faults::FaultList,
-        flat::FlatMap,
-        hash::sha256,
-        memory,
-        model::{
-            Nick, Room,
-            cursor::{Author, author_of},
-            invitation::terms::InvitationId,
-            label, leaf,
-            limits::PEER_ID_CHARS,
-        },
-        store::{StateFile, Written},
-        text_input,
-    },
-    engine::ports,
-};
+use crate::engine::{api::roster::LeafState, ports};
 
 /// Bytes of the memory budget that a leaf needs, most of them for its connection.
 const LEAF_BYTES: usize = 96 * 1024;

@@ -6,14 +6,13 @@
 use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::large::Large;
 
 use super::{limits, link::Link, wire::Frame};
-use crate::{
-    base::{flat::FlatMap, model::large::Large},
-    engine::{
-        limits::PAYLOAD_PIECE_BYTES,
-        rooms::{Bridge, BridgedMessage},
-    },
+use crate::engine::{
+    limits::PAYLOAD_PIECE_BYTES,
+    rooms::{Bridge, BridgedMessage},
 };
 
 #[derive(Default)]

@@ -5,9 +5,10 @@ use std::{io, mem};
 
 use libp2p::Stream;
 use smol::future;
+use warren_base::store::Written;
+use warren_net::internal::protocols::Caller;
 
 use super::{registry::Registry, wire::Greeting};
-use crate::{base::store::Written, net::protocols::Caller};
 
 /// A leaf's greeting, and the stream on which it waits for the answer.
 pub(crate) struct Call {

@@ -1,12 +1,14 @@
 //! Which names a hub admits, and which device an operator means by a name.
 
 use libp2p::PeerId;
+use warren_model::label;
+use warren_net::internal::fuzzing::key;
 
 use super::{
     registry::{NameUse, Registry, hash_of},
     wire::Greeting,
 };
-use crate::{base::model::label, engine::directory::leaves::matching, net::fuzzing::key};
+use crate::engine::directory::leaves::matching;
 
 const TWINS: [&str; 6] =
     ["CELLAR", "cellar\u{ad}", "cellar\u{fe0f}", "\u{441}ellar", "\u{ff43}ellar", "ce11ar"];

@@ -4,7 +4,7 @@
 //! The measurement compares the steady clocks of both ends, so a wrong time of day does not matter. It does
 //! no I/O.
 
-use crate::base::model::dating::Steady;
+use warren_model::dating::Steady;
 
 /// The two clocks are assumed to drift apart by at most 1 ms in 1000 ms. Crystals drift by a tenth of that,
 /// and NTP adjusts a clock by at most half of it.

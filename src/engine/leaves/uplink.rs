@@ -14,19 +14,12 @@
 use std::path::Path;
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{base64, faults::FaultList, store::StateFile, text_input};
+use warren_model::{Invitation, Nick, invitation::terms::InvitationId};
+use warren_net::internal::{limits::ADDRESS_BYTES, scope::peer_of};
 
 use super::{hub::REMOVAL_BYTES, limits};
-use crate::{
-    base::{
-        base64,
-        faults::FaultList,
-        model::{Invitation, Nick, invitation::terms::InvitationId},
-        store::StateFile,
-        text_input,
-    },
-    engine::rooms::private::invitation_id,
-    net::{limits::ADDRESS_BYTES, scope::peer_of},
-};
+use crate::engine::rooms::private::invitation_id;
 
 /// Maximum number of addresses that a leaf stores besides those of its invitation. A hub with two transports
 /// and two IP versions has four, so this covers both locations of a hub that moves.

@@ -5,11 +5,9 @@
 //! frame is followed by the [`Piece`]s of its large payloads.
 
 use libp2p::StreamProtocol;
+use warren_model::{cursor::Mark, provenance::Epoch};
 
-use crate::{
-    base::model::cursor::Mark,
-    engine::rooms::{BridgedMessage, Epoch, MissingMessages},
-};
+use crate::engine::rooms::{BridgedMessage, MissingMessages};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 

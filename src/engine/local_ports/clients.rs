@@ -16,12 +16,12 @@ use std::{
 };
 
 use socket2::{Domain, Socket, Type};
+use warren_net::internal::transport::netlink::routes::{Destination, destination};
 
 use super::{
     processes,
     socket_table::{self, Entry, Row, canonical},
 };
-use crate::net::transport::netlink::routes::{Destination, destination};
 
 /// Number of sockets for which a port remembers the search of the processes. That search takes milliseconds, and each
 /// datagram of a sender would repeat it.

@@ -15,12 +15,12 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::Socket;
+use warren_base::{mutex::Mutex, on_thread};
 
 use super::{
     forgeries,
     processes::{self, JobInit},
 };
-use crate::base::{mutex::Mutex, on_thread};
 
 /// Interval between two looks at jobs whose end no runner will report.
 const ORPHAN_CHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -3,8 +3,7 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
-
-use crate::base::model::Room;
+use warren_model::Room;
 
 pub(crate) struct Meeting;
 

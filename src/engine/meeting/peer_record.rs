@@ -21,17 +21,14 @@ use libp2p::{
 };
 use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
+use warren_base::{keys::public_ed25519, random};
+use warren_model::{
+    derivation::{self, Derivation},
+    limits::PRESENCE_ADDRESSES,
+};
+use warren_net::internal::{address::Endpoint, nat::hole_punch::udp::Nat};
 
 use super::limits;
-use crate::{
-    base::{
-        derivation::{self, Derivation},
-        identity::public_ed25519,
-        random,
-    },
-    engine::limits::PRESENCE_ADDRESSES,
-    net::{address::Endpoint, nat::hole_punch::udp::Nat},
-};
 
 /// The size to which the plaintext of an address record is padded.
 const RECORD_BYTES: usize = 480;

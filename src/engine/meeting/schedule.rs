@@ -19,20 +19,18 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, identity::Keypair};
+use warren_base::{
+    backoff::Backoff,
+    random,
+    rate_limit::{Bucket, Rate},
+};
+use warren_model::relation::{Relation, With};
+use warren_net::internal::{discovery::mainline::Urgency, nat::hole_punch::Stage};
 
 use self::call::{Remote, Signal, Step};
 use super::{
     Obstacle, Trouble, limits,
     peer_record::{self, AddressInfo, PeerRecord, Purpose, SignalSeed, SlotKey},
-};
-use crate::{
-    base::{
-        backoff::Backoff,
-        model::relation::{Relation, With},
-        random,
-        rate_limit::{Bucket, Rate},
-    },
-    net::{discovery::mainline::Urgency, nat::hole_punch::Stage},
 };
 
 /// Interval at which an address record is republished.

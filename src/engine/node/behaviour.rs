@@ -14,22 +14,21 @@ use libp2p::{
     swarm::{ConnectionId, NetworkBehaviour, behaviour::toggle::Toggle},
 };
 
+use warren_gossip::internal as gossip;
+use warren_model::features;
 #[cfg(feature = "mdns")]
-use crate::net::discovery::mdns;
-use crate::{
-    base::features,
-    engine::settings::{Config, MemberRelaying},
-    net::{
-        connections::{admission::Admission, table::AGENT, upkeep},
-        external_names::ExternalNames,
-        gossip,
-        protocols::streams,
-        relay::{self, RelayLimits, limits, server::Role, throttling::ThrottledCircuit},
-        scope::{self, Networks},
-        transport::handshakes::Handshakes,
-        unread::Budget,
-    },
+use warren_net::internal::discovery::mdns;
+use warren_net::internal::{
+    connections::{admission::Admission, table::AGENT, upkeep},
+    external_names::ExternalNames,
+    protocols::streams,
+    relay::{self, RelayLimits, limits, server::Role, throttling::ThrottledCircuit},
+    scope::{self, Networks},
+    transport::handshakes::Handshakes,
+    unread::Budget,
 };
+
+use crate::engine::settings::{Config, MemberRelaying};
 
 /// The protocols of every node.
 #[derive(NetworkBehaviour)]
@@ -43,7 +42,7 @@ pub(super) struct Behaviour {
     /// Identify and ping.
     pub(super) upkeep: upkeep::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
-    /// Opens and accepts streams for the simple protocols; see [`crate::net::protocols`].
+    /// Opens and accepts streams for the simple protocols; see [`warren_net::internal::protocols`].
     pub(super) streams: streams::Behaviour,
     #[cfg(feature = "relay-server")]
     pub(super) relay_server: Toggle<relay::server::Behaviour>,
@@ -265,7 +264,7 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
 /// Starts mDNS. If the machine does not allow that, the node reports a fault and works without it.
 #[cfg(feature = "mdns")]
 fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
-    use crate::base::faults::{Kind, faults};
+    use warren_base::faults::{Kind, faults};
 
     let started = mdns::Behaviour::new(key.public().to_peer_id());
     let why = started.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));

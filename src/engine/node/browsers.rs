@@ -7,16 +7,14 @@
 use std::{ops::Range, sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
+use warren_model::{features, limits::PRESENCE_ADDRESSES};
+use warren_net::internal::{
+    scope,
+    transport::{Side, WebTransport, handshakes::Handshakes},
+};
 
 use super::behaviour::Behaviour;
-use crate::{
-    base::{features, logs},
-    engine::{limits::PRESENCE_ADDRESSES, settings::Config},
-    net::{
-        scope,
-        transport::{Side, WebTransport, handshakes::Handshakes},
-    },
-};
+use crate::{base::logs, engine::settings::Config};
 
 /// The range from which a node without a configured port picks the same port at each start. It lies above
 /// Linux's ephemeral ports, so no outgoing connection occupies the port.

@@ -5,18 +5,15 @@
 //! the node has entered by a pairing or a command, and the *configured rooms* those to which its options led.
 
 use libp2p::PeerId;
+use warren_base::{optional::Optional, store::Written};
+use warren_model::{Nick, Room, features};
 
 use super::{
     paired_rooms::{Reply, RoomList},
     remembered::Remembered,
 };
 use crate::{
-    base::{
-        features::{self, Optional},
-        logs,
-        model::{Nick, Room},
-        store::Written,
-    },
+    base::logs,
     engine::{
         api::{Answer, Refusal, after_writes},
         meeting::Meeting,
@@ -234,12 +231,10 @@ mod tests {
     use std::time::Instant;
 
     use libp2p::identity::Keypair;
+    use warren_model::testing::{nick, room};
 
     use super::*;
-    use crate::{
-        engine::node::tests::config,
-        tests::{nick, room},
-    };
+    use crate::engine::node::tests::config;
 
     /// Returns the choices of a new node, and a meeting without a socket, which therefore stays off.
     fn start(config: &Config) -> (Choices, Meeting) {

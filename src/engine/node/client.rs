@@ -1,9 +1,8 @@
 //! The client that has given a command.
 
-use crate::{
-    base::features::Feature,
-    engine::api::{Answer, AnswerSender, Command, Refusal, Request, SendMode, reply},
-};
+use warren_model::features::Feature;
+
+use crate::engine::api::{Answer, AnswerSender, Command, Refusal, Request, SendMode, reply};
 
 /// A client that waits for the answer to a command.
 pub(super) struct Client {

@@ -10,6 +10,8 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::accounts::Account;
+use warren_model::{Nick, PeerName, PeerNameError, Room, features};
 
 use super::{
     Node,
@@ -18,24 +20,17 @@ use super::{
     diagnosis, meeting,
     rooms::members,
 };
-use crate::{
-    base::{
-        accounts::Account,
-        features,
-        model::{Nick, PeerName, PeerNameError, Room},
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Command, ContactCommand, Failure, FileCommand, ForwardCommand, OpenChannel,
+        PeerInfo, Reason, Refusal, Request, TunnelCommand,
+        duplex::Duplex,
+        internal::{InternalRequest, StreamService},
+        reply, reply_when_stored,
     },
-    engine::{
-        api::{
-            Answer, AnswerSender, Command, ContactCommand, Failure, FileCommand, ForwardCommand, OpenChannel,
-            PeerInfo, Reason, Refusal, Request, TunnelCommand,
-            duplex::Duplex,
-            internal::{InternalRequest, StreamService},
-            reply, reply_when_stored,
-        },
-        paths::Paths,
-        settings::{ForwardRule, Grantee},
-        tunnels::{Tunnels, forwards::Forwards},
-    },
+    paths::Paths,
+    settings::{ForwardRule, Grantee},
+    tunnels::{Tunnels, forwards::Forwards},
 };
 
 const NO_ROOMS: Refusal = Refusal::NotBuilt(features::ROOMS.noun);

@@ -7,21 +7,19 @@
 use std::{net::IpAddr, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, Swarm, multiaddr::Protocol};
+use warren_model::{features, limits::PRESENCE_ADDRESSES};
+use warren_net::internal::{
+    connections::table::ConnectionTable,
+    named_hosts::NamedHost,
+    nat::{
+        Traversal, View,
+        report::{NatInfo, Reachability},
+    },
+    scope,
+};
 
 use super::{behaviour::Behaviour, exposure::Exposure};
-use crate::{
-    base::features,
-    engine::{api::Forwarding, limits, meeting::Meeting, peering::Connections},
-    net::{
-        connections::table::ConnectionTable,
-        named_hosts::NamedHost,
-        nat::{
-            Traversal, View,
-            report::{NatInfo, Reachability},
-        },
-        scope,
-    },
-};
+use crate::engine::{api::Forwarding, meeting::Meeting, peering::Connections};
 
 /// A read-only view of the node's place in the network.
 pub(super) struct Connectivity<'a> {
@@ -84,7 +82,7 @@ impl<'a> Connectivity<'a> {
         with_nat_view(self.swarm, self.connections, self.exposure, &mut |view| {
             addrs = self.traversal.advertised(view);
         });
-        addrs.truncate(limits::PRESENCE_ADDRESSES);
+        addrs.truncate(PRESENCE_ADDRESSES);
         addrs
     }
 

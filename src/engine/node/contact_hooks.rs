@@ -3,19 +3,14 @@
 use std::time::SystemTime;
 
 use libp2p::PeerId;
+use warren_model::{PeerName, Room, Timestamp, features};
 
-use crate::{
-    base::{
-        features,
-        model::{PeerName, Room, Timestamp},
-    },
-    engine::{
-        api::{Holder, Refusal},
-        contacts::Paired,
-        removed::RemovedDevices,
-        room_members::RoomMembers,
-        settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
-    },
+use crate::engine::{
+    api::{Holder, Refusal},
+    contacts::Paired,
+    removed::RemovedDevices,
+    room_members::RoomMembers,
+    settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
 };
 
 /// Resolves the names of members and leaves for the contacts, and enforces the permissions for files. The

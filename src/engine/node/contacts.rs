@@ -12,6 +12,20 @@ use std::time::{Duration, Instant, SystemTime};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    optional::{Optional, run_if},
+};
+use warren_model::{
+    Nick, Room, Timestamp,
+    clocks::{
+        SteadyClock,
+        ntp::{MARKER_FILES, Ntp},
+    },
+    features::{EXEC, HAS_TUNNELS, LEAVES, PAIRING, ROOMS, TRANSFERS},
+    leaf,
+};
+use warren_net::internal::connections::address_book::Book;
 
 use self::{
     after_restore::Wait,
@@ -20,16 +34,7 @@ use self::{
 };
 use super::{behaviour::Behaviour, contact_hooks::ContactHooks, settings};
 use crate::{
-    base::{
-        clocks::{
-            SteadyClock,
-            ntp::{MARKER_FILES, Ntp},
-        },
-        faults::{FaultList, Kind, faults},
-        features::{self, Optional},
-        logs,
-        model::{Nick, Room, Timestamp, leaf},
-    },
+    base::logs,
     engine::{
         api::{
             Answer, ContactCommand, HAS_REMOVAL, Holder, Refusal, reply, reply_when_stored,
@@ -46,7 +51,6 @@ use crate::{
         },
         tunnels::{Tunnels, lan},
     },
-    net::connections::address_book::Book,
 };
 
 /// The contacts and the stored permissions. Every change to them goes through this type.
@@ -65,7 +69,7 @@ pub(super) struct Contacts {
 pub(super) struct Context<'a> {
     pub(super) config: &'a mut Config,
     pub(super) rooms: &'a mut dyn ContactHooks,
-    pub(super) tunnels: &'a mut Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
+    pub(super) tunnels: &'a mut Optional<Tunnels, { HAS_TUNNELS as usize }>,
     pub(super) connections: &'a mut Connections,
     pub(super) swarm: &'a mut Swarm<Behaviour>,
 }
@@ -130,7 +134,7 @@ impl Contacts {
 
     /// Puts the contents of the file to use: the last known addresses of the contacts, and the permissions.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
-        if features::PAIRING.is_built {
+        if PAIRING.is_built {
             self.paired.fill_address_book(&mut cx.connections.book, Instant::now());
             self.paired.review_names(&|naming| cx.rooms.members().validity(naming));
             self.review_expiries(cx, Instant::now());
@@ -147,7 +151,7 @@ impl Contacts {
         if HAS_REMOVAL {
             self.take_recovered_removals(cx);
         }
-        if features::PAIRING.is_built && self.paired.take_recovered() {
+        if PAIRING.is_built && self.paired.take_recovered() {
             self.begin(cx);
         }
     }
@@ -178,9 +182,8 @@ impl Contacts {
 
     /// Waits until the files are written.
     pub(super) async fn flush(&mut self) {
-        features::run_if(|| features::PAIRING.is_built, self.paired.end(self.steady.at(Instant::now())))
-            .await;
-        features::run_if(|| HAS_REMOVAL, self.shut_out.flush()).await;
+        run_if(|| PAIRING.is_built, self.paired.end(self.steady.at(Instant::now()))).await;
+        run_if(|| HAS_REMOVAL, self.shut_out.flush()).await;
     }
 
     /// Revokes the permissions that have expired.
@@ -293,7 +296,7 @@ impl Contacts {
     /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost
     /// that name. Call it whenever a roster may have changed.
     pub(super) fn review_named_permissions(&mut self, cx: &mut Context<'_>) -> Vec<Grant> {
-        if !features::PAIRING.is_built {
+        if !PAIRING.is_built {
             return Vec::new();
         }
         let revoked = self.paired.review_names(&|naming| cx.rooms.members().validity(naming));
@@ -311,12 +314,12 @@ impl Contacts {
     /// Hands the names of the contacts, and both the configured and the stored permissions, to the
     /// subsystems.
     pub(super) fn apply(&self, cx: &mut Context<'_>) {
-        if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
+        if !(HAS_TUNNELS || TRANSFERS.is_built) {
             return;
         }
         let list = self.paired.list();
         // The configuration may refer to peers by their contact names, which have to be resolved again.
-        let config_names_contacts = features::PAIRING.is_built && cx.config.set_contacts(list);
+        let config_names_contacts = PAIRING.is_built && cx.config.set_contacts(list);
         let (ports, mut file_rules) = combine_permissions(cx.config, list);
         if let Some(hub) = self.absent_hub {
             file_rules.retain(|rule| rule.from != Grantee::Peer(hub));
@@ -330,10 +333,10 @@ impl Contacts {
         if config_names_contacts {
             apply_access_lists(cx);
         }
-        if !features::ROOMS.is_built {
+        if !ROOMS.is_built {
             report_unusable_permissions(list, &cx.config.faults);
         }
-        if features::PAIRING.is_built && !features::LEAVES.is_built {
+        if PAIRING.is_built && !LEAVES.is_built {
             self.report_hub_permissions(cx.config);
         }
     }
@@ -434,11 +437,11 @@ impl Contacts {
             Grantee::Peer(_) => {}
             Grantee::Room(room) => cx.rooms.check_room(room)?,
         }
-        if permissions.contains(&Permission::Files) && !features::TRANSFERS.is_built {
-            return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
+        if permissions.contains(&Permission::Files) && !TRANSFERS.is_built {
+            return Err(Refusal::NotBuilt(TRANSFERS.noun));
         }
-        if permissions.contains(&Permission::Exec) && !features::EXEC.is_built {
-            return Err(Refusal::NotBuilt(features::EXEC.noun));
+        if permissions.contains(&Permission::Exec) && !EXEC.is_built {
+            return Err(Refusal::NotBuilt(EXEC.noun));
         }
         for permission in permissions {
             if let Permission::Subnet(subnet) = permission {
@@ -682,7 +685,7 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
     // The first matching rule applies. Stored permissions are inserted after the automatic rules, those of
     // `--accept-files`, because only these name the directory that the user has chosen.
     let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
-    let active = list.permissions.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
+    let active = list.permissions.iter().filter(|grant| PAIRING.is_built && !grant.is_paused);
     let active = active.map(|grant| (&grant.to, &grant.permission, false));
     let expired = list.expired.iter().map(|(grantee, permission)| (grantee, permission, true));
     for (grantee, permission, is_expired) in active.chain(expired) {
@@ -695,7 +698,7 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
                 grant(Service::Control);
                 grant(Service::Metrics);
             }
-            Permission::Exec if features::EXEC.is_built => grant(Service::Exec),
+            Permission::Exec if EXEC.is_built => grant(Service::Exec),
             Permission::Exec => {}
             Permission::Files if is_expired => {}
             Permission::Files => {
@@ -736,11 +739,11 @@ fn no_contact(word: &str) -> Refusal {
 #[cfg(feature = "pairing")]
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::peer;
+    use warren_model::testing::nick;
+
     use super::*;
-    use crate::{
-        engine::node::tests::{config, node},
-        tests::{nick, peer},
-    };
+    use crate::engine::node::tests::{config, node};
 
     #[test]
     fn stored_permissions_follow_the_automatic_rules_unless_they_are_paused() {

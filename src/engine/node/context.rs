@@ -1,12 +1,14 @@
 //! Lends the rooms and the rest of the node to the subsystems that stand above both.
 
+use warren_model::features;
+
 use super::{
     contact_hooks::{ContactHooks, NoRooms},
     contacts::{self, Contacts},
     parts::Parts,
     rooms::RoomServices,
 };
-use crate::{base::features, engine::room_members::RoomMembers};
+use crate::engine::room_members::RoomMembers;
 
 /// The [`Parts`] together with the rooms, borrowed for one event.
 pub(super) struct Context<'a> {

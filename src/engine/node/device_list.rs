@@ -8,28 +8,26 @@ use std::{future::poll_fn, task::Poll, time::Duration};
 
 use futures::{AsyncRead, AsyncReadExt, FutureExt, future::BoxFuture};
 use libp2p::{PeerId, StreamProtocol};
+use warren_base::{
+    optional::Optional,
+    timeout::{io_timeout, timeout},
+};
+use warren_model::{Room, features, label};
+use warren_net::internal::{
+    limits::STREAM_PATIENCE,
+    protocols::{Protocol, StreamEvent, Streams, frame},
+};
 
 use super::context::{Context, members};
-use crate::{
-    base::{
-        features::{self, Optional},
-        model::{Room, label},
-        timeout::{io_timeout, timeout},
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Holder, Refusal,
+        devices::{DeviceRole, DeviceStatus, Granted, PeerAccess},
+        reply,
     },
-    engine::{
-        api::{
-            Answer, AnswerSender, Holder, Refusal,
-            devices::{DeviceRole, DeviceStatus, Granted, PeerAccess},
-            reply,
-        },
-        limits::GRANTS,
-        room_members::RoomMembers,
-        settings::{Grantee, contacts::Permission},
-    },
-    net::{
-        limits::STREAM_PATIENCE,
-        protocols::{Protocol, StreamEvent, Streams, frame},
-    },
+    limits::GRANTS,
+    room_members::RoomMembers,
+    settings::{Grantee, contacts::Permission},
 };
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/permissions/1.0.0");

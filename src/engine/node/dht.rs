@@ -12,28 +12,30 @@ use libp2p::{
     swarm::{DialError, dial_opts::DialOpts},
 };
 use smol::future;
+use warren_base::timeout::io_timeout;
+use warren_model::{Room, metrics::Metrics};
+use warren_net::internal::{
+    connections::address_book::Book,
+    discovery::{
+        dht_query::{DhtNetwork, DhtQuery, RoomKey},
+        kademlia::{
+            self, Contact, Kademlia, Network, Refusal, Ticket, limits,
+            wire::{self, Message, Wanted},
+        },
+    },
+    introduction::Introduction,
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    scope::{self, Networks},
+};
 
 use super::behaviour::Behaviour;
 use crate::{
-    base::{logs, metrics::Metrics, model::Room, timeout::io_timeout},
+    base::logs,
     engine::{
         peering::{Connections, limits::ROOM_NEIGHBOURS},
         rendezvous::Rendezvous,
         room_members::RoomMembers,
         settings::Config,
-    },
-    net::{
-        connections::address_book::Book,
-        discovery::{
-            dht_query::{DhtNetwork, DhtQuery, RoomKey},
-            kademlia::{
-                self, Contact, Kademlia, Network, Refusal, Ticket, limits,
-                wire::{self, Message, Wanted},
-            },
-        },
-        introduction::Introduction,
-        protocols::{Caller, Protocol, StreamEvent, Streams},
-        scope::{self, Networks},
     },
 };
 

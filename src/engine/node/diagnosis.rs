@@ -6,27 +6,22 @@
 use std::time::Instant;
 
 use libp2p::Multiaddr;
+use warren_base::faults::{ActiveFault, FaultList, Kind, faults};
+use warren_model::{Nick, features};
+use warren_net::internal::{
+    named_hosts::{HostState, NamedHost},
+    scope,
+};
 
 use super::{connectivity::Connectivity, meeting};
-use crate::{
-    base::{
-        faults::{ActiveFault, FaultList, Kind, faults},
-        features,
-        model::Nick,
+use crate::engine::{
+    api::{
+        Diagnosis, Picture,
+        advice::{NOTHING_TO_DO, WaysIn, remedy},
     },
-    engine::{
-        api::{
-            Diagnosis, Picture,
-            advice::{NOTHING_TO_DO, WaysIn, remedy},
-        },
-        contacts::Paired,
-        meeting::Meeting,
-        room_members::RoomMembers,
-    },
-    net::{
-        named_hosts::{HostState, NamedHost},
-        scope,
-    },
+    contacts::Paired,
+    meeting::Meeting,
+    room_members::RoomMembers,
 };
 
 /// The subsystems and facts from which a diagnosis is made.

@@ -17,31 +17,30 @@ use libp2p::{
     ping,
     swarm::{ConnectionId, DialError, SwarmEvent},
 };
+use warren_model::{features, metrics::Metrics};
+use warren_net::internal::{
+    connections::{
+        address_book::Source,
+        dial_error,
+        upkeep::{self, EventKind},
+    },
+    introduction::Introduction,
+    nat::{self, Traversal, View},
+    outcomes::DialOutcome,
+    relay::{self, limits::RESERVATIONS},
+    scope::{self, Prefix},
+    transport::{self, netlink::routes::gateways},
+};
 
 use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
     path_events, relaying, rooms::members,
 };
 use crate::{
-    base::{
-        features, logs,
-        metrics::{DialOutcome, Metrics},
-    },
+    base::logs,
     engine::{
         api::Event,
         peering::{self, Change, Established},
-    },
-    net::{
-        connections::{
-            address_book::Source,
-            dial_error,
-            upkeep::{self, EventKind},
-        },
-        introduction::Introduction,
-        nat::{self, Traversal, View},
-        relay::{self, limits::RESERVATIONS},
-        scope::{self, Prefix},
-        transport::{self, netlink::routes::gateways},
     },
 };
 
@@ -147,10 +146,12 @@ impl Node {
             }
             #[cfg(feature = "mdns")]
             BehaviourEvent::Mdns(event) => match event {
-                crate::net::discovery::mdns::Event::Found { peer, addrs } => {
+                warren_net::internal::discovery::mdns::Event::Found { peer, addrs } => {
                     self.connections.on_lan_peer(peer, addrs, &mut self.swarm, now);
                 }
-                crate::net::discovery::mdns::Event::Gone { peer } => self.connections.on_lan_peer_gone(peer),
+                warren_net::internal::discovery::mdns::Event::Gone { peer } => {
+                    self.connections.on_lan_peer_gone(peer)
+                }
             },
             #[cfg(feature = "relay-server")]
             BehaviourEvent::RelayServer(event) => self.swarm.behaviour_mut().on_relay_server(event),

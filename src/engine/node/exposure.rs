@@ -4,16 +4,14 @@
 //! addresses the node publishes, whether it needs relays, and whether it serves the Kademlia DHT.
 
 use libp2p::Multiaddr;
-
-use crate::{
-    base::features,
-    engine::{api::Forwarding, settings::Config},
-    net::{
-        connections::containers::is_of_containers,
-        nat::report::{Reachability, RouterReport},
-        scope::{self, Networks},
-    },
+use warren_model::features;
+use warren_net::internal::{
+    connections::containers::is_of_containers,
+    nat::report::{Reachability, RouterReport},
+    scope::{self, Networks},
 };
+
+use crate::engine::{api::Forwarding, settings::Config};
 
 /// The evidence, apart from AutoNAT's verdict, that peers on the Internet can dial this node.
 pub(super) struct Exposure {
@@ -145,12 +143,10 @@ fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use libp2p::PeerId;
+    use warren_base::testing::addr;
 
     use super::*;
-    use crate::{
-        engine::{node::tests::config, settings::MemberRelaying},
-        tests::addr,
-    };
+    use crate::engine::{node::tests::config, settings::MemberRelaying};
 
     fn relay() -> Exposure {
         Exposure::new(&Config { is_relay: true, ..config() })

@@ -2,20 +2,18 @@
 //! lists of permissions that peers send.
 
 use prost::Message;
+use warren_model::limits;
+use warren_net::internal::fuzzing::{round_trip, texts, with_file};
 
 use super::{
     device_list::{PermissionList, read_list},
     paired_rooms::RoomList,
     remembered::Remembered,
 };
-use crate::{
-    base::model::limits,
-    engine::{
-        api::devices::Granted,
-        removed::RemovedDevices,
-        settings::{Kept, contacts::ContactList},
-    },
-    net::fuzzing::{round_trip, texts, with_file},
+use crate::engine::{
+    api::devices::Granted,
+    removed::RemovedDevices,
+    settings::{Kept, contacts::ContactList},
 };
 
 /// Parses the input as the files `contacts` and `removed`, and checks the round trips. Returns whether either

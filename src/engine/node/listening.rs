@@ -6,19 +6,19 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, Swarm, core::transport::ListenerId};
+use warren_base::{
+    backoff::Backoff,
+    faults::{FaultList, Kind, faults},
+};
+use warren_net::internal::{
+    connections::dial_error::{detail, is_missing_family, is_permanent},
+    scope,
+};
 
 use super::{StartFault, behaviour::Behaviour, browsers::Browsers};
 use crate::{
-    base::{
-        backoff::Backoff,
-        faults::{FaultList, Kind, faults},
-        logs,
-    },
+    base::logs,
     engine::{limits, settings::Config},
-    net::{
-        connections::dial_error::{detail, is_missing_family, is_permanent},
-        scope,
-    },
 };
 
 /// The delays between attempts to listen on an address.

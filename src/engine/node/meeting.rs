@@ -14,37 +14,35 @@ use std::{
 };
 
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, multiaddr::Protocol};
+use warren_base::accounts::Account;
+use warren_model::{
+    Room,
+    limits::RELATIONS,
+    relation::{Relation, With},
+};
+use warren_net::internal::{
+    address::{Endpoint, quic_multiaddr},
+    connections::table::ConnectionTable,
+    discovery::mainline::{Counts, Mainline},
+    nat::{
+        Traversal,
+        hole_punch::{Approach, udp::Nat},
+    },
+    scope,
+    transport::Side,
+};
 
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
-    base::{
-        accounts::Account,
-        logs,
-        model::{
-            Room,
-            relation::{Relation, With},
-        },
-    },
+    base::logs,
     engine::{
         api::MainlineStatus,
         contacts::Paired,
-        limits,
         meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
         pairing::Pairing,
         peering::Connections,
         room_members::RoomMembers,
         settings::{Config, DEFAULT_ROOM},
-    },
-    net::{
-        address::{Endpoint, quic_multiaddr},
-        connections::table::ConnectionTable,
-        discovery::mainline::{Counts, Mainline},
-        nat::{
-            Traversal,
-            hole_punch::{Approach, udp::Nat},
-        },
-        scope,
-        transport::Side,
     },
 };
 
@@ -274,7 +272,7 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let relays = cx.swarm.behaviour().relay_client.reservations().named_peers();
     let known_by_id = inviters.chain(connections.bootstraps.peers()).chain(relays);
     let is_guest = room_relations.iter().any(|(_, relation)| relation.with == With::Host);
-    for peer in known_by_id.filter(|peer| *peer != local).take(limits::RELATIONS) {
+    for peer in known_by_id.filter(|peer| *peer != local).take(RELATIONS) {
         // The peers in a private invitation are bootstrap peers too, but the room's own relations find them.
         // So they are only `Missing`, and the node need not keep looking for them by ID.
         let is_member = room_relations.iter().any(|(_, relation)| relation.with == With::Peer(peer));
@@ -359,11 +357,13 @@ fn dial_and_punch(request: PunchRequest, own_nat: Option<Nat>, cx: &mut Context<
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
-        base::faults::FaultList,
-        tests::{addr, peers, room},
+    use warren_base::{
+        faults::FaultList,
+        testing::{addr, peers},
     };
+    use warren_model::testing::room;
+
+    use super::*;
 
     const EXTERNAL: Ipv4Addr = Ipv4Addr::new(11, 0, 0, 2);
 

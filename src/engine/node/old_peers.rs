@@ -9,19 +9,16 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, StreamProtocol, swarm::ConnectionId};
+use warren_base::{
+    faults::{Kind, faults},
+    flat::FlatMap,
+    rate_limit::{Bucket, Rate},
+};
+use warren_model::{features, release::Release};
+use warren_net::internal::{connections::table::AGENT, protocols::streams::Restriction};
 
 use super::Node;
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        flat::FlatMap,
-        logs,
-        model::release::Release,
-        rate_limit::{Bucket, Rate},
-    },
-    net::{connections::table::AGENT, protocols::streams::Restriction},
-};
+use crate::base::logs;
 
 /// The rate of warnings about old peers that this node does not know, since anybody can make those up.
 const STRANGER_WARNINGS: Rate = Rate { burst: 16, interval: Duration::from_secs(600) };

@@ -15,16 +15,15 @@
 use std::path::PathBuf;
 
 use async_channel::Sender;
+use warren_base::{
+    faults::FaultList,
+    store::{StateFile, Written},
+    text_input,
+};
+use warren_model::{Room, limits};
 
 use crate::{
-    base::{
-        faults::FaultList,
-        files,
-        limits::REMEMBERED_FILE_BYTES,
-        model::{Room, limits},
-        store::{StateFile, Written},
-        text_input,
-    },
+    base::{files, limits::REMEMBERED_FILE_BYTES},
     engine::{
         api::{Answer, Refusal},
         settings::Kept,

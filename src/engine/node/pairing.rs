@@ -11,6 +11,9 @@ mod greeting;
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::optional::Optional;
+use warren_model::{Room, features};
+use warren_net::internal::{protocols::Streams, scope};
 
 use self::greeting::Greeting;
 use super::{
@@ -22,18 +25,13 @@ use super::{
     rooms::PairedInvitation,
 };
 use crate::{
-    base::{
-        features::{self, Optional},
-        files, logs,
-        model::Room,
-    },
+    base::{files, logs},
     engine::{
         api::{Answer, Event, EventBus, PairOutcome, PairRequest, Refusal, directions::Directions},
         meeting::Meeting,
         pairing::{self, OpenPairing, Pairing, Partner},
         settings::{Config, MainlineConfig},
     },
-    net::{protocols::Streams, scope},
 };
 
 /// The open pairings. It is empty in a build without pairing.

@@ -1,6 +1,9 @@
 //! Lends the subsystems that every build has to those that stand on the rooms.
 
 use libp2p::{Multiaddr, PeerId, Swarm};
+use warren_base::optional::Optional;
+use warren_model::features;
+use warren_net::internal::{nat::Traversal, scope};
 
 use super::{
     Api,
@@ -13,16 +16,12 @@ use super::{
     dht::Dht,
     exposure::Exposure,
 };
-use crate::{
-    base::features::{self, Optional},
-    engine::{
-        api::Refusal,
-        meeting::Meeting,
-        peering::Connections,
-        settings::{self, Config, Grantee},
-        tunnels::Tunnels,
-    },
-    net::{nat::Traversal, scope},
+use crate::engine::{
+    api::Refusal,
+    meeting::Meeting,
+    peering::Connections,
+    settings::{self, Config, Grantee},
+    tunnels::Tunnels,
 };
 
 /// The fields of a [`Node`](super::Node) that the rooms use, borrowed for one event.

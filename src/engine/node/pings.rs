@@ -13,34 +13,29 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use libp2p::{PeerId, swarm::ConnectionId};
+use warren_base::delay::Delay;
+use warren_model::{Nick, PeerName, features, label};
+use warren_net::internal::{
+    connections::{
+        table::AGENT,
+        upkeep::{PING, ping},
+    },
+    nat::hole_punch::PunchObstacle,
+    protocols::{Lease, Streams},
+    relay::throttling::QuotaKind,
+    scope,
+};
 
 use super::{Node, client::require};
-use crate::{
-    base::{
-        delay::Delay,
-        features,
-        model::{Nick, PeerName, label},
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Refusal,
+        limits::{PING_WAIT, PUNCHING_TIME},
+        reply,
+        route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
     },
-    engine::{
-        api::{
-            Answer, AnswerSender, Refusal,
-            limits::{PING_WAIT, PUNCHING_TIME},
-            reply,
-            route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
-        },
-        peering::Connections,
-        tunnels::limits::TUNNEL_SEEK_TIMEOUT,
-    },
-    net::{
-        connections::{
-            table::AGENT,
-            upkeep::{PING, ping},
-        },
-        nat::hole_punch::PunchObstacle,
-        protocols::{Lease, Streams},
-        relay::throttling::QuotaKind,
-        scope,
-    },
+    peering::Connections,
+    tunnels::limits::TUNNEL_SEEK_TIMEOUT,
 };
 
 /// Maximum number of pings in progress. Each holds a lease and a stream.

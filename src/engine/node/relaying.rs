@@ -9,26 +9,25 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, Stream, swarm::ConnectionId};
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    optional::Optional,
+};
+use warren_model::features;
+use warren_net::internal::{
+    connections::table::{AGENT, ConnectionTable},
+    introduction::Introduction,
+    nat::autonat::AutoNat,
+    protocols::{Caller, Streams},
+    relay::{Attestor, RelayLimits, attestation, rendezvous},
+    scope::{self, Networks},
+};
 
 use super::behaviour::Behaviour;
-use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        features::{self, Optional},
-    },
-    engine::{
-        peering::Connections,
-        relay_services::{Refusals, RelayServices, ServiceRequest},
-        settings::Config,
-    },
-    net::{
-        connections::table::{AGENT, ConnectionTable},
-        introduction::Introduction,
-        nat::autonat::AutoNat,
-        protocols::{Caller, Streams},
-        relay::{Attestor, RelayLimits, attestation, rendezvous},
-        scope::{self, Networks},
-    },
+use crate::engine::{
+    peering::Connections,
+    relay_services::{Refusals, RelayServices, ServiceRequest},
+    settings::Config,
 };
 
 /// Whether this build can relay for the members of private rooms.
@@ -195,12 +194,11 @@ fn relay_address<'a>(
 mod tests {
     use std::sync::Arc;
 
+    use warren_base::testing::{addr, peer};
+    use warren_net::internal::protocols::streams;
+
     use super::*;
-    use crate::{
-        engine::{node::tests::config, settings::MemberRelaying},
-        net::protocols::streams,
-        tests::{addr, peer},
-    };
+    use crate::engine::{node::tests::config, settings::MemberRelaying};
 
     fn reports_refusals(config: &Config, refused: [u32; 2]) -> bool {
         let streams = Streams::new(streams::Behaviour::default().control(), Arc::default());

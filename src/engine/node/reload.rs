@@ -11,6 +11,12 @@ use std::{fmt::Display, time::Instant};
 use async_channel::Sender;
 use futures::channel::oneshot::Receiver;
 use smol::future;
+use warren_base::{
+    faults::{Kind, faults},
+    on_thread,
+    store::Watch,
+};
+use warren_model::features;
 
 use self::executable::Executable;
 use super::{
@@ -20,11 +26,7 @@ use super::{
     settings, without_self,
 };
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        features, logs, on_thread,
-        store::Watch,
-    },
+    base::logs,
     engine::{
         api::{Answer, Refusal, reply},
         settings::{Config, ConfigError, ConfigSource, OptionChanges},

@@ -16,15 +16,11 @@
 //! The line `room lobby` appears twice if the user has joined the lobby explicitly.
 
 use libp2p::PeerId;
+use warren_base::{store::StateFile, text_input};
+use warren_model::{Nick, Room, features, limits};
 
 use crate::{
-    base::{
-        features, files,
-        limits::REMEMBERED_FILE_BYTES,
-        model::{Nick, Room, limits},
-        store::StateFile,
-        text_input,
-    },
+    base::{files, limits::REMEMBERED_FILE_BYTES},
     engine::settings::{Config, DEFAULT_ROOM, is_lobby},
 };
 

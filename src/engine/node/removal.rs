@@ -6,24 +6,20 @@
 use std::{sync::Arc, time::SystemTime};
 
 use libp2p::PeerId;
+use warren_base::optional::Optional;
+use warren_model::{PeerName, Room, Timestamp, features};
 
 use super::{
     Node,
     client::{Client, Origin},
     contact_hooks::ContactHooks,
 };
-use crate::{
-    base::{
-        features::{self, Optional},
-        model::{PeerName, Room, Timestamp},
+use crate::engine::{
+    api::{
+        Answer, HAS_REMOVAL, Refusal, after_writes, reply,
+        roster::{Removal, RemoveOptions},
     },
-    engine::{
-        api::{
-            Answer, HAS_REMOVAL, Refusal, after_writes, reply,
-            roster::{Removal, RemoveOptions},
-        },
-        removed::REMOVED_DEVICES,
-    },
+    removed::REMOVED_DEVICES,
 };
 
 impl Node {

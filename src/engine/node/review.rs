@@ -4,17 +4,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay};
-use crate::{
-    base::{
-        error_stream,
-        faults::{FaultList, Kind, faults},
-        features,
-        memory::{self, Pressure},
-    },
-    engine::api::advice::remedy,
-    net::named_hosts::{HostState, NamedHost},
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    memory::{self, Pressure},
 };
+use warren_model::features;
+use warren_net::internal::named_hosts::{HostState, NamedHost};
+
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay};
+use crate::{base::error_stream, engine::api::advice::remedy};
 
 /// Minimum interval between two reviews, unless a client asks for the faults or a room changes. Usually no
 /// timer is set for it, so that an idle node stays asleep.
@@ -109,8 +107,9 @@ fn report_hosts_down(hosts: &[NamedHost], faults: &FaultList) {
 
 #[cfg(test)]
 mod tests {
+    use warren_net::internal::named_hosts::HostKind;
+
     use super::*;
-    use crate::net::named_hosts::HostKind;
 
     #[test]
     fn an_idle_node_wakes_only_for_an_unreadable_file() {

@@ -38,26 +38,22 @@ pub(super) use self::{
     membership::join_hint,
     pairing::PairedInvitation,
 };
+use warren_base::{accounts::Account, memory, optional::Optional};
+use warren_gossip::internal as gossip;
+use warren_model::{Nick, features};
+use warren_net::internal::protocols::Streams;
+
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
-use crate::{
-    base::{
-        accounts::Account,
-        features::{self, Optional},
-        memory,
-        model::Nick,
-    },
-    engine::{
-        api::{EventBus, Handle},
-        boards::Boards,
-        direct::Mail,
-        directory::{self, Directory, Seen},
-        pulse::Pulse,
-        room_members::RoomMembers,
-        rooms::{Context, Rooms},
-        settings::Config,
-        transfers::Transfers,
-    },
-    net::{gossip, protocols::Streams},
+use crate::engine::{
+    api::{EventBus, Handle},
+    boards::Boards,
+    direct::Mail,
+    directory::{self, Directory, Seen},
+    pulse::Pulse,
+    room_members::RoomMembers,
+    rooms::{Context, Rooms},
+    settings::Config,
+    transfers::Transfers,
 };
 
 /// The rooms and all that stands on them, in a build that has rooms. Boxed, because a debug build keeps many

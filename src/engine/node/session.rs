@@ -4,17 +4,15 @@
 //! the command takes all of them away, or closes all connections of the peer.
 
 use libp2p::PeerId;
+use warren_model::{Room, features};
 
 use super::Node;
-use crate::{
-    base::{features, model::Room},
-    engine::{
-        api::{Command, ContactCommand, HAS_REMOVAL, Refusal, Session},
-        settings::{
-            Grantee, Service,
-            contacts::{ContactList, Grant, Permission},
-            naming::Naming,
-        },
+use crate::engine::{
+    api::{Command, ContactCommand, HAS_REMOVAL, Refusal, Session},
+    settings::{
+        Grantee, Service,
+        contacts::{ContactList, Grant, Permission},
+        naming::Naming,
     },
 };
 

@@ -3,13 +3,12 @@
 //!
 //! `config.kept` has the paths of the node's state files, and is `None` if the node keeps no such files.
 
-use crate::{
-    base::{features, model::DiskKeep},
-    engine::{
-        peering::Settings,
-        settings::{Config, sync},
-    },
-    net::{connections::access::AccessLists, nat},
+use warren_model::{DiskKeep, features};
+use warren_net::internal::{connections::access::AccessLists, nat};
+
+use crate::engine::{
+    peering::Settings,
+    settings::{Config, sync},
 };
 
 /// Returns the lists of the peers that may and may not connect.

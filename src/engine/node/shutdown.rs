@@ -9,14 +9,13 @@ use async_channel::Sender;
 use futures::{FutureExt, StreamExt};
 use libp2p::PeerId;
 use smol::future;
+use warren_base::{delay::Delay, faults::FaultList, optional::run_if};
+use warren_model::features::{MQTT, ROOMS};
 
 use super::{LoopEvent, Node};
-use crate::{
-    base::{delay::Delay, faults::FaultList, features},
-    engine::{
-        api::{Answer, EventBus, Refusal, reply},
-        limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
-    },
+use crate::engine::{
+    api::{Answer, EventBus, Refusal, reply},
+    limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
 };
 
 /// Maximum wait for peers to receive the last messages, after the MQTT server has delayed the shutdown.
@@ -53,7 +52,7 @@ impl Shutdown {
     /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the
     /// node again.
     pub(super) fn may_begin(&mut self, event_bus: &EventBus) -> bool {
-        let is_delayed_by_mqtt = features::MQTT.is_built && event_bus.announce_end();
+        let is_delayed_by_mqtt = MQTT.is_built && event_bus.announce_end();
         self.was_delayed_by_mqtt |= is_delayed_by_mqtt;
         !is_delayed_by_mqtt
     }
@@ -106,7 +105,7 @@ impl Node {
         if let Some(time) = self.api.shutdown.delivery_time()
             && self.rooms.get().is_some_and(|rooms| rooms.has_just_sent())
         {
-            features::run_if(|| features::ROOMS.is_built, self.wait_for_delivery(time)).await;
+            run_if(|| ROOMS.is_built, self.wait_for_delivery(time)).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
@@ -191,9 +190,9 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use async_channel::bounded;
+    use warren_base::faults::{Kind, faults};
 
     use super::*;
-    use crate::base::faults::{Kind, faults};
 
     fn answer_to_quit(faults: &FaultList) -> Result<Answer, Refusal> {
         let (client, answer) = bounded(1);

@@ -3,19 +3,17 @@
 use std::{sync::Arc, time::Instant};
 
 use libp2p::identity::Keypair;
+use warren_model::testing::nick;
+use warren_net::internal::{
+    protocols::{Streams, streams},
+    transport::TransportSet,
+};
 
 use super::Node;
-use crate::{
-    engine::{
-        api::EventBus,
-        rooms::{Rooms, Settings},
-        settings::{Config, common::CommonSettings, keep},
-    },
-    net::{
-        protocols::{Streams, streams},
-        transport::TransportSet,
-    },
-    tests::nick,
+use crate::engine::{
+    api::EventBus,
+    rooms::{Rooms, Settings},
+    settings::{Config, common::CommonSettings, keep},
 };
 
 /// Returns a configuration without files, listen addresses, mDNS and port mapping.

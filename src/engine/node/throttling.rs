@@ -11,21 +11,20 @@ use std::time::Instant;
 use futures::{FutureExt, StreamExt, channel::mpsc};
 use libp2p::PeerId;
 use smol::future;
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    optional::Optional,
+};
+use warren_model::features;
+use warren_net::internal::{
+    connections::{table::ConnectionTable, throttled::THROTTLING_LAPSE},
+    protocols::Streams,
+    relay::throttling::{QuotaKind, ThrottleNotice, ThrottleNotices, ThrottledCircuit},
+    scope,
+};
 
 use super::Node;
-use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        features::{self, Optional},
-    },
-    engine::{api::route::explain_quota, settings::Grantee},
-    net::{
-        connections::{table::ConnectionTable, throttled::THROTTLING_LAPSE},
-        protocols::Streams,
-        relay::throttling::{QuotaKind, ThrottleNotice, ThrottleNotices, ThrottledCircuit},
-        scope,
-    },
-};
+use crate::engine::{api::route::explain_quota, settings::Grantee};
 
 /// Whether this build reports throttling. The smallest build can neither relay nor show its status.
 pub(super) const IS_BUILT: bool = features::CONTROL.is_built || features::RELAY_SERVER.is_built;
@@ -157,11 +156,10 @@ fn is_relayed_by(relay: PeerId, table: &ConnectionTable) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use warren_base::testing::peer;
+    use warren_net::internal::{protocols::streams, relay::limits::THROTTLE_NOTICE_INTERVAL};
+
     use super::*;
-    use crate::{
-        net::{protocols::streams, relay::limits::THROTTLE_NOTICE_INTERVAL},
-        tests::peer,
-    };
 
     fn throttling() -> Throttling {
         Throttling::new(&Streams::new(streams::Behaviour::default().control(), Arc::default()))

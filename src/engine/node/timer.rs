@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use warren_base::delay::Delay;
+
 use super::limits;
-use crate::base::delay::Delay;
 
 /// If a timer fires this late, the node had to wait for the CPU. By then, a quarter of the timeout for a ping
 /// that checks a connection has passed.

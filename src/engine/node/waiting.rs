@@ -9,6 +9,9 @@ use std::{
 use futures::{FutureExt, StreamExt};
 use libp2p::{Stream, swarm::SwarmEvent};
 use smol::future;
+use warren_base::{accounts::Account, bell::Bell, optional::Optional};
+use warren_model::features;
+use warren_net::internal::{nat, protocols::Caller};
 
 use super::{
     Node,
@@ -18,21 +21,13 @@ use super::{
     reload, rooms,
     throttling::{self, Throttling},
 };
-use crate::{
-    base::{
-        accounts::Account,
-        bell::Bell,
-        features::{self, Optional},
-    },
-    engine::{
-        api::{self, Command, Queued, Request, SnapshotRequest, TunnelCommand, internal::InternalRequest},
-        pairing::Pairing,
-        paths::{self, Paths},
-        peering,
-        relay_services::ServiceRequest,
-        tunnels::Tunnels,
-    },
-    net::{nat, protocols::Caller},
+use crate::engine::{
+    api::{self, Command, Queued, Request, SnapshotRequest, TunnelCommand, internal::InternalRequest},
+    pairing::Pairing,
+    paths::{self, Paths},
+    peering,
+    relay_services::ServiceRequest,
+    tunnels::Tunnels,
 };
 
 /// One unit of work for the node's loop.

@@ -8,18 +8,17 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::timeout::io_timeout;
+use warren_model::features;
+use warren_net::internal::{
+    discovery::{
+        dht_query::{DhtNetwork, RoomKey},
+        kademlia::{self, single},
+    },
+    scope::Networks,
+};
 
 use super::{Pairing, TaskResult};
-use crate::{
-    base::{features, timeout::io_timeout},
-    net::{
-        discovery::{
-            dht_query::{DhtNetwork, RoomKey},
-            kademlia::{self, single},
-        },
-        scope::Networks,
-    },
-};
 
 /// Interval at which a build without Kademlia announces or looks up a pairing at its relays, and the timeout
 /// for each request. A user is waiting, and a request costs less than 1 kB.

@@ -6,16 +6,12 @@ use futures::io::AllowStdIo;
 use libp2p::Multiaddr;
 use prost::Message as _;
 use smol::future::block_on;
+use warren_base::base64;
+use warren_model::{Nick, code::Code, invitation::Invitation};
+use warren_net::internal::fuzzing::{Script, parsed, peer, script};
 
 use super::wire::{self, LocalEnd};
-use crate::{
-    base::{
-        base64,
-        model::{Nick, code::Code, invitation::Invitation},
-    },
-    engine::settings::contacts::Permission,
-    net::fuzzing::{Script, parsed, peer, script},
-};
+use crate::engine::settings::contacts::Permission;
 
 /// Sends the input without a proof, and behind a valid one. Then it reads the lines of the greeting.
 ///

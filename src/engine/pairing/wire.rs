@@ -26,14 +26,9 @@ use std::{
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{PeerId, StreamProtocol};
 use ring::hmac;
-
-use crate::{
-    base::{
-        model::{code::Code, limits::INVITATION_BYTES},
-        random,
-    },
-    net::protocols::frame,
-};
+use warren_base::random;
+use warren_model::{code::Code, limits::INVITATION_BYTES};
+use warren_net::internal::protocols::frame;
 
 /// Maximum size of a greeting, which has a name, the granted permissions and an invitation.
 pub(super) const PAIRING_GREETING_BYTES: usize = INVITATION_BYTES + 2048;

@@ -8,13 +8,13 @@
 use std::time::{Duration, Instant};
 
 use libp2p::Multiaddr;
-
-use super::{detours::other_transport, limits};
-use crate::net::{
+use warren_net::internal::{
     named_hosts::{HostState, NamedHost},
     outcomes::DialOutcome,
     scope,
 };
+
+use super::{detours::other_transport, limits};
 
 /// Minimum pause between two dials of a host.
 const ABSENCE_PAUSE: Duration = Duration::from_secs(2);
@@ -80,8 +80,9 @@ fn tcp_address(configured: &str) -> Option<Multiaddr> {
 
 #[cfg(test)]
 mod tests {
+    use warren_net::internal::named_hosts::{HostError, HostKind};
+
     use super::*;
-    use crate::net::named_hosts::{HostError, HostKind};
 
     /// The number of dials of a host that stays down with this outcome.
     fn dials(outcome: DialOutcome, is_metered: bool) -> usize {

@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
+use warren_net::internal::scope;
 
 use super::{limits, outages::Outages};
-use crate::net::scope;
 
 /// Minimum pause between the last step of a round and the next round. The first dials of the round have timed
 /// out by then.

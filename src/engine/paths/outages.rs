@@ -10,9 +10,9 @@ use std::{
 };
 
 use libp2p::{Multiaddr, PeerId};
+use warren_gossip::internal::limits::DEAD_LINK;
 
 use super::limits;
-use crate::net::gossip::limits::DEAD_LINK;
 
 /// The pause between knocks is `max(KNOCK_PAUSE, outage / KNOCK_DIVISOR)`: 1 s at first, and 18 s once the
 /// outage has lasted an hour.

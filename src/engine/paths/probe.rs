@@ -23,17 +23,16 @@ use libp2p::{
 };
 use multistream_select::dialer_select_proto;
 use smol::future;
+use warren_base::timeout::timeout;
+use warren_net::internal::{
+    connections::upkeep::PING,
+    nat::autonat::exchange::DrivenConnection,
+    protocols::Streams,
+    transport::{self, Authenticated, Outbound, TransportSet, Unsecured, limits::SLOW_RATE},
+};
 
 use super::{limits, trial::Measure};
-use crate::{
-    base::{logs, timeout::timeout},
-    net::{
-        connections::upkeep::PING,
-        nat::autonat::exchange::DrivenConnection,
-        protocols::Streams,
-        transport::{self, Authenticated, Outbound, TransportSet, Unsecured, limits::SLOW_RATE},
-    },
-};
+use crate::base::logs;
 
 /// Number of bytes that a probe sends and gets back. That is more than the burst of a throttle, and takes
 /// four round trips on a new connection.

@@ -9,19 +9,20 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::backoff::Backoff;
+use warren_net::internal::{
+    CircuitLimit,
+    connections::table::{AGENT, ConnectionTable},
+    relay::limits::THROTTLE_NOTICE_INTERVAL,
+    scope,
+};
 
 use super::{Paths, limits};
 use crate::{
-    base::{backoff::Backoff, logs},
+    base::logs,
     engine::{
         api::limits::PUNCHING_TIME,
         peering::{Connections, Network},
-    },
-    net::{
-        CircuitLimit,
-        connections::table::{AGENT, ConnectionTable},
-        relay::limits::THROTTLE_NOTICE_INTERVAL,
-        scope,
     },
 };
 

@@ -11,6 +11,14 @@ use std::{
 
 use futures::FutureExt;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
+use warren_net::internal::{
+    connections::{table::ConnectionTable, upkeep::PING},
+    scope,
+    transport::{
+        gauge::{PathReport, Symptom},
+        handshakes::Handshakes,
+    },
+};
 
 use super::{
     Event, Paths,
@@ -22,14 +30,6 @@ use super::{
 use crate::{
     base::logs,
     engine::peering::{Connections, Network},
-    net::{
-        connections::{table::ConnectionTable, upkeep::PING},
-        scope,
-        transport::{
-            gauge::{PathReport, Symptom},
-            handshakes::Handshakes,
-        },
-    },
 };
 
 /// How long QUIC is refused for a shunned address. That outlasts the hole punches of the new connection.

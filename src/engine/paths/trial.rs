@@ -7,11 +7,10 @@
 
 use std::time::{Duration, Instant};
 
+use warren_base::backoff::Backoff;
+use warren_net::internal::transport::{gauge::Symptom, limits::SLOW_RATE};
+
 use super::limits;
-use crate::{
-    base::backoff::Backoff,
-    net::transport::{gauge::Symptom, limits::SLOW_RATE},
-};
 
 /// The factor by which TCP has to be faster to replace QUIC. Two flows that share a link differ by less.
 const TCP_ADVANTAGE: u32 = 4;

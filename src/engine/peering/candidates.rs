@@ -14,15 +14,11 @@ use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Room, limits::ROOMS};
+use warren_net::internal::connections::limits::SAVED_PEERS;
 
 use super::limits;
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Room, limits::ROOMS},
-    },
-    net::connections::limits::SAVED_PEERS,
-};
 
 /// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
 const LAN_PEERS: usize = 16;
@@ -253,8 +249,10 @@ mod tests {
         time::Duration,
     };
 
+    use warren_base::testing::peers;
+    use warren_model::testing::room;
+
     use super::*;
-    use crate::tests::{peers, room};
 
     /// A simulated view.
     #[derive(Default)]

@@ -8,15 +8,13 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
+use warren_net::internal::{relay::limits::RELAY_BURST_PER_PEER, scope};
 
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{
-    base::logs,
-    net::{relay::limits::RELAY_BURST_PER_PEER, scope},
-};
+use crate::base::logs;
 
 /// Maximum number of lost peers that get extra dials. A further one evicts the oldest.
 const COMEBACKS: usize = 3;

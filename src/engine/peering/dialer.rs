@@ -11,23 +11,22 @@ use libp2p::{
         dial_opts::{DialOpts, PeerCondition},
     },
 };
+use warren_base::flat::FlatSet;
+use warren_model::{Room, features};
+use warren_net::internal::{
+    connections::{
+        address_book::Source,
+        dial_error::{describe, has_failed_in_handshake, host_error, other_peer},
+        limits,
+        table::{ConnectionTable, PendingPeer},
+    },
+    scope,
+};
 
 use super::{
     Connections, Dial, Network, View, expected::ExpectedBecause, limits::STRAINED_DIALS, peer_of_addrs,
 };
-use crate::{
-    base::{features, flat::FlatSet, logs, model::Room},
-    engine::room_members::RoomMembers,
-    net::{
-        connections::{
-            address_book::Source,
-            dial_error::{describe, has_failed_in_handshake, host_error, other_peer},
-            limits,
-            table::{ConnectionTable, PendingPeer},
-        },
-        scope,
-    },
-};
+use crate::{base::logs, engine::room_members::RoomMembers};
 
 impl Connections {
     /// Dials an address that a frontend named.

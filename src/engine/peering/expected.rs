@@ -7,8 +7,7 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
-
-use crate::base::flat::FlatMap;
+use warren_base::flat::FlatMap;
 
 /// How long a peer is expected after the latest reason to expect it. The next dial of either end comes within
 /// a few seconds.

@@ -6,15 +6,14 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_model::features;
+use warren_net::internal::{CircuitLimit, connections::table::AGENT, scope};
 
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{
-    base::{features, logs},
-    net::{CircuitLimit, connections::table::AGENT, scope},
-};
+use crate::base::logs;
 
 /// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation
 /// there.

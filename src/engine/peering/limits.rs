@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use crate::{
-    base::rate_limit::Rate,
-    net::{
-        connections::limits::{CHECK_TIMEOUT, CONNECTIONS_LOW, ROOM_LINKS},
-        discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
-        gossip::limits::MESH,
-        limits::PENDING_OUTBOUND,
-    },
+use warren_base::rate_limit::Rate;
+use warren_gossip::internal::limits::MESH;
+use warren_net::internal::{
+    connections::limits::{CHECK_TIMEOUT, CONNECTIONS_LOW, ROOM_LINKS},
+    discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
+    limits::PENDING_OUTBOUND,
 };
 
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);

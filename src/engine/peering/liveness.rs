@@ -12,19 +12,17 @@ use libp2p::{
         dial_opts::{DialOpts, PeerCondition},
     },
 };
+use warren_gossip::internal::link;
+use warren_net::internal::{
+    connections::{
+        limits::{CHECK_TIMEOUT, DIAL_ADDRESSES},
+        table::ConnectedPeer,
+    },
+    scope,
+};
 
 use super::{Connections, Network, dialer::one_circuit_each, limits};
-use crate::{
-    base::logs,
-    net::{
-        connections::{
-            limits::{CHECK_TIMEOUT, DIAL_ADDRESSES},
-            table::ConnectedPeer,
-        },
-        gossip::link,
-        scope,
-    },
-};
+use crate::base::logs;
 
 /// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650
 /// bytes. This is longer than a round trip over a mobile network. The ping's timeout is shortened by this

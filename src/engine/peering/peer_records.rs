@@ -6,19 +6,17 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
+use warren_net::internal::{
+    connections::address_book::{Book, Source},
+    discovery::hearsay::Hearsay,
+    scope,
+};
 
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::{
-    base::logs,
-    net::{
-        connections::address_book::{Book, Source},
-        discovery::hearsay::Hearsay,
-        scope,
-    },
-};
+use crate::base::logs;
 
 impl Connections {
     /// Whether a subsystem has leased a peer (requested a connection to it), and still waits for that
@@ -98,11 +96,10 @@ fn addrs_within_budget(
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::addr;
+    use warren_net::internal::discovery::limits::{HEARSAY_BURST, HEARSAY_PUNCH_BURST, HEARSAY_PUNCH_PACE};
+
     use super::*;
-    use crate::{
-        net::discovery::limits::{HEARSAY_BURST, HEARSAY_PUNCH_BURST, HEARSAY_PUNCH_PACE},
-        tests::addr,
-    };
 
     #[test]
     fn only_a_trusted_punch_goes_on_when_the_dials_of_a_network_are_used_up() {

@@ -9,17 +9,15 @@
 use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
+use warren_base::flat::FlatSet;
+use warren_net::internal::connections::{
+    limits::CONNECTIONS_HIGH,
+    pruning::{self, Link, PeerValue},
+    table::Surplus,
+};
 
 use super::{Connections, Network, has_surplus, limits};
-use crate::{
-    base::{flat::FlatSet, logs},
-    engine::room_members::RoomMembers,
-    net::connections::{
-        limits::CONNECTIONS_HIGH,
-        pruning::{self, Link, PeerValue},
-        table::Surplus,
-    },
-};
+use crate::{base::logs, engine::room_members::RoomMembers};
 
 /// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a
 /// direct message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue

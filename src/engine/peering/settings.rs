@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use crate::{
-    base::faults::FaultList,
-    net::{connections::access::AccessLists, scope::Prefix},
-};
+use warren_base::faults::FaultList;
+use warren_net::internal::{connections::access::AccessLists, scope::Prefix};
 
 /// The user's settings for the connections of a node.
 pub(crate) struct Settings<'a> {

@@ -13,16 +13,14 @@ use std::{
 };
 
 use libp2p::{PeerId, swarm::ConnectionId};
+use warren_net::internal::{
+    connections::table::{ConnectedPeer, Connection},
+    relay::limits::RELAY_BURST_PER_PEER,
+    scope,
+};
 
 use super::{Connections, Network, is_direct_name, liveness::redial};
-use crate::{
-    base::logs,
-    net::{
-        connections::table::{ConnectedPeer, Connection},
-        relay::limits::RELAY_BURST_PER_PEER,
-        scope,
-    },
-};
+use crate::base::logs;
 
 /// Maximum number of stalls that are handled at a time. Further connections are left to their timeouts.
 const STALLS: usize = 7;

@@ -11,10 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    base::flat::FlatMap,
-    net::scope::{Prefix, is_public},
-};
+use warren_base::flat::FlatMap;
+use warren_net::internal::scope::{Prefix, is_public};
 
 /// Maximum number of senders from the Internet in each [`Stage`] before the last. A flood from forged
 /// addresses has to send this many datagrams within two round trips to evict a new client.

@@ -13,9 +13,10 @@ use std::{
 
 use rustix::net::RecvFlags;
 use socket2::{MsgHdr, Socket};
+use warren_net::internal::transport::egress::add_control;
 
 use self::wildcard::Wildcard;
-use crate::{engine::limits, net::transport::egress::add_control};
+use crate::engine::limits;
 
 /// The receiving state of a UDP socket.
 pub(super) struct UdpPort {

@@ -3,11 +3,10 @@
 
 use std::net::SocketAddr;
 
+use warren_net::internal::scope::Prefix;
+
 use super::http;
-use crate::{
-    engine::{limits::GRANTS, settings::lan_service::LOCAL_DOMAINS},
-    net::scope::Prefix,
-};
+use crate::engine::{limits::GRANTS, settings::lan_service::LOCAL_DOMAINS};
 
 /// The path that users are told. The file is served under any path, since some systems insist on `/wpad.dat`.
 pub(crate) const PATH: &str = "/proxy.pac";

@@ -16,6 +16,8 @@ use std::{
 use httparse::Status;
 use smol::future::{or, pending};
 use socket2::{Domain, Socket, Type};
+use warren_base::delay::Delay;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::{
     Rejection,
@@ -23,7 +25,7 @@ use super::{
     socks::Code,
     stream::{copy, finish, read_lines, write_all},
 };
-use crate::{base::delay::Delay, engine::api::Failure, net::transport::readiness::PolledSocket};
+use crate::engine::api::Failure;
 
 /// Size of the buffer in each direction between a request and its tunnel. The kernel doubles it.
 const PAIR_BUFFER_BYTES: usize = 16 * 1024;

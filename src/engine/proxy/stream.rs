@@ -15,9 +15,10 @@ use std::{
 use rustix::net::{RecvFlags, recv};
 use smol::future::yield_now;
 use socket2::Socket;
+use warren_base::timeout::timeout;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::{Rejection, socks::Parsed};
-use crate::{base::timeout::timeout, net::transport::readiness::PolledSocket};
 
 /// Maximum number of bytes that are copied at once. The buffer is on the stack, so a waiting client needs none.
 const COPY_BYTES: usize = 16 * 1024;

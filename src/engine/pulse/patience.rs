@@ -9,10 +9,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::base::{
-    model::OfflineAfter,
-    rate_limit::{Bucket, Rate},
-};
+use warren_base::rate_limit::{Bucket, Rate};
+use warren_model::OfflineAfter;
 
 /// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s then becomes
 /// 40 s, which is about as slow as the default.

@@ -1,7 +1,8 @@
 //! The fuzz target for the heads of requests and responses, and its seeds.
 
+use warren_net::internal::fuzzing::texts;
+
 use super::{REQUEST_BYTES, RequestHead, parse_response};
-use crate::net::fuzzing::texts;
 
 /// Parses the input as either head. Asserts that an accepted length is within the limit.
 pub(crate) fn head(input: &[u8]) -> bool {

@@ -11,17 +11,15 @@ use std::{
 use async_channel::Receiver;
 use libp2p::PeerId;
 use smol::future::or;
+use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
 
 use super::{BUSY, GONE, Mode, Request, RequestError, RequestHead, framed::Framed, parse_response};
-use crate::{
-    base::{delay::Delay, mutex::Mutex, timeout::timeout},
-    engine::{
-        api::{
-            Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, duplex::Duplex,
-            internal::InternalRequest,
-        },
-        settings::Service,
+use crate::engine::{
+    api::{
+        Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, duplex::Duplex,
+        internal::InternalRequest,
     },
+    settings::Service,
 };
 
 /// Maximum number of kept streams. Each takes a window of the tunnels' memory.

@@ -9,14 +9,13 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
-
-use super::limits;
-use crate::base::{
-    features,
+use warren_base::{
     flat::{FlatMap, FlatSet},
-    model::Timestamp,
     rate_limit::{self, Bucket, Rate, Tally},
 };
+use warren_model::{Timestamp, features};
+
+use super::limits;
 
 /// An author may send a burst of `--author-rate` times this many messages. Each line of a pasted text is a
 /// message.

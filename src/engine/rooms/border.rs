@@ -1,19 +1,14 @@
 //! Answers the questions of the subsystems below the rooms.
 
 use libp2p::PeerId;
+use warren_model::{Nick, Room, features, relation::Relation};
 
 use super::{Rooms, members::Members};
-use crate::{
-    base::{
-        features,
-        model::{Nick, Room, relation::Relation},
-    },
-    engine::{
-        room_members::RoomMembers,
-        settings::{
-            Grantee,
-            naming::{Naming, Validity},
-        },
+use crate::engine::{
+    room_members::RoomMembers,
+    settings::{
+        Grantee,
+        naming::{Naming, Validity},
     },
 };
 

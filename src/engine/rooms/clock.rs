@@ -34,13 +34,18 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_model::{
+    Timestamp,
+    clocks::CLOCK_STEP,
+    envelope::Header,
+    limits::{CLOCK_AHEAD, CLOCK_FOLLOWED},
+};
 
 use self::{
     neighbours::Neighbours,
     reserve::{Bound, Lead, Renewal, UpperBound},
 };
-use super::{envelope::Header, limits};
-use crate::base::{clocks::CLOCK_STEP, model::Timestamp};
+use super::limits;
 
 /// Minimum number of IP networks whose neighbours can overrule this node's system clock.
 const CLOCK_NETWORKS: usize = 3;
@@ -86,7 +91,7 @@ impl Clock {
         let persisted = bound.map(|bound| bound.until);
         let wall = Timestamp::from_wall(wall);
         let is_wall_doubtful = persisted.is_some_and(|until| {
-            let has_lost_time = wall.ahead(limits::CLOCK_AHEAD) < until;
+            let has_lost_time = wall.ahead(CLOCK_AHEAD) < until;
             let is_far_ahead = wall > until.ahead(CLOCK_PAUSE);
             has_lost_time || is_far_ahead
         });
@@ -152,7 +157,7 @@ impl Clock {
 
     /// Whether the timestamps are days ahead of the estimated `time`, and that estimate is certain.
     fn must_go_back(&self, time: Timestamp, wall: SystemTime, now: Instant) -> bool {
-        self.latest > time.ahead(2 * limits::CLOCK_AHEAD)
+        self.latest > time.ahead(2 * CLOCK_AHEAD)
             && self.estimate(wall, &self.neighbours.clocks(now), now).is_certain
     }
 
@@ -185,7 +190,7 @@ impl Clock {
         }
         self.neighbours.on_message(peer, ip, time, header.is_borrowed, now);
         let wall = Timestamp::from_wall(wall);
-        self.is_wall_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
+        self.is_wall_disputed |= !time.is_near(wall, CLOCK_FOLLOWED);
         // A neighbour with a lead may have had the same power cut, and its clock may have stood still as
         // long.
         if !self.is_wall_disputed && header.lead == 0 {
@@ -207,8 +212,8 @@ impl Clock {
         // all networks have reached, even if this node's own network is counted and has not.
         let majority_index = (clocks.len() / 2).checked_sub(1);
         let majority_time = majority_index.and_then(|at| clocks.get(at)).copied().unwrap_or_default();
-        let limit_by_majority = majority_time.min(time.ahead(limits::CLOCK_AHEAD));
-        let limit_by_own_time = time.ahead(limits::CLOCK_FOLLOWED);
+        let limit_by_majority = majority_time.min(time.ahead(CLOCK_AHEAD));
+        let limit_by_own_time = time.ahead(CLOCK_FOLLOWED);
         if other <= limit_by_majority.max(limit_by_own_time) {
             self.latest = self.latest.max(other);
         }
@@ -249,12 +254,11 @@ impl Clock {
     fn estimate(&self, wall: SystemTime, clocks: &[Timestamp], now: Instant) -> Estimate {
         let wall = Timestamp::from_wall(wall);
         // Honest clocks run ahead after power cuts, but never behind.
-        let agrees = |time: &Timestamp| {
-            *time > wall.back(limits::STALE_AFTER) && *time <= wall.ahead(limits::CLOCK_AHEAD)
-        };
+        let agrees =
+            |time: &Timestamp| *time > wall.back(limits::STALE_AFTER) && *time <= wall.ahead(CLOCK_AHEAD);
         let do_all_agree = !clocks.is_empty() && clocks.iter().all(agrees);
         // A clock that has jumped ahead and returned was set, although it shows the expected time again.
-        let has_returned = wall.ahead(limits::CLOCK_AHEAD) < self.highest_wall;
+        let has_returned = wall.ahead(CLOCK_AHEAD) < self.highest_wall;
         let is_wall_confirmed = self.has_been_set(wall, now) || has_returned || do_all_agree;
         let is_wall_usable = wall.is_plausible() && (is_wall_confirmed || !self.is_wall_doubtful);
         let has_enough_networks = clocks.len() >= CLOCK_NETWORKS;

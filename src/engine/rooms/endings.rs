@@ -17,21 +17,22 @@
 
 use std::{path::Path, time::Duration};
 
-use super::history::runs::Run;
-use crate::base::{
+use warren_base::{
     faults::FaultList,
-    features,
     hash::sha256,
-    model::{
-        Room, Timestamp,
-        batch::Batch,
-        cursor::SequenceNumber,
-        dating::{Dating, Steady, age, millis, time_of},
-        invitation::secret::RoomId,
-    },
     protobuf::{varints, write_varints},
     store::StateFile,
 };
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Room, Timestamp,
+    batch::Batch,
+    dating::{Dating, Steady, age, millis, time_of},
+    features,
+    invitation::secret::RoomId,
+};
+
+use super::history::runs::Run;
 
 /// Number of earlier runs in a room that a message's `Header::endings` lists, at about 16 bytes each.
 const ENDINGS_PER_ROOM: usize = 8;

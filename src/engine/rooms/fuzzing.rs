@@ -8,33 +8,22 @@ use std::{
 };
 
 use libp2p::identity::Keypair;
-
-use super::{
+use warren_base::protobuf::{Fields, Value, write_bytes};
+use warren_gossip::internal::{message_id, spans::SequenceNumber};
+use warren_model::{
+    Content, Data, MessageRef, Timestamp,
+    batch::{Batch, Origin},
     envelope::{
         self, Body, Envelope, Header,
         links::{Change, Draft},
         marks,
     },
-    order::{Neighbours, Order},
+    large::{ATTACHMENT, Large},
+    limits::{PRESENCE_ADDRESSES, TEXT_BYTES},
 };
-use crate::{
-    base::{
-        model::{
-            Content, Data, Timestamp,
-            batch::{Batch, Origin},
-            cursor::SequenceNumber,
-            large::{ATTACHMENT, Large},
-            limits::TEXT_BYTES,
-            links::MessageRef,
-        },
-        protobuf::{Fields, Value, write_bytes},
-    },
-    engine::limits,
-    net::{
-        fuzzing::{key, parsed, peer},
-        gossip::message_id,
-    },
-};
+use warren_net::internal::fuzzing::{key, parsed, peer};
+
+use super::order::{Neighbours, Order};
 
 const START_MS: u64 = 1_790_000_000_000;
 
@@ -56,7 +45,7 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 write_bytes(&mut data, 1, content);
                 write_bytes(&mut data, 2, &[0; 64]);
                 let Ok(unverified) = envelope::read(&data) else { continue };
-                assert!(unverified.missing().len() <= limits::PRESENCE_ADDRESSES);
+                assert!(unverified.missing().len() <= PRESENCE_ADDRESSES);
                 let envelope = unverified.trust();
                 check(&envelope, content.len());
                 assert!(envelope.header.replacements().concat().len() < content.len());

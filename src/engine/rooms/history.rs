@@ -23,9 +23,7 @@ pub(crate) mod ledger;
 pub(crate) mod limits;
 pub(crate) mod link;
 pub(crate) mod log;
-pub(crate) mod mask;
 pub(crate) mod numbers;
-mod pass;
 pub(crate) mod query;
 pub(crate) mod receipt;
 pub(crate) mod record;
@@ -38,12 +36,10 @@ pub(crate) mod sieve;
 pub(super) mod sweep;
 pub(crate) mod sync;
 pub(crate) mod value_schedule;
-pub(crate) mod version;
 pub(crate) mod window;
 
-pub use self::pass::Pass;
 pub(crate) use self::{
-    entry::{Class, Early, Entry, Key},
+    entry::{Early, Entry},
     log::History,
     service::Exchanges,
 };

@@ -16,16 +16,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::limits;
-use crate::{
-    base::{
-        faults::FaultList,
-        model::{Room, limits::ROOMS, names::look, spelling::edit_distance},
-        store::{self, StateFile},
-        text_input,
-    },
-    engine::api::Refusal,
+use warren_base::{
+    faults::FaultList,
+    store::{self, StateFile},
+    text_input,
 };
+use warren_model::{Room, limits::ROOMS, names::look, spelling::edit_distance};
+
+use super::limits;
+use crate::engine::api::Refusal;
 
 /// The first line of the file.
 pub(super) const HEADER: &str = "# warren room names 1\n";
@@ -260,8 +259,10 @@ pub(super) fn parse(text: &str) -> (Vec<(Room, NameKind)>, bool) {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::room;
+
     use super::*;
-    use crate::{base::files::TestDir, tests::room};
+    use crate::base::files::TestDir;
 
     fn saved(names: &mut KnownNames) {
         names.save();

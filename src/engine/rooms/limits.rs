@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
+use warren_gossip::internal::limits::{GOSSIP_RPC_BYTES, PUBLISH_HEARTBEATS, STALLED_BYTES};
+use warren_model::limits::{
+    CLOCK_AHEAD, CLOCK_RESERVE, EDITS, ENVELOPE_BYTES, FRAME_SIZES, KEY_BYTES, NICK_BYTES, ROOM_NAME_BYTES,
+    SIGNATURE_BYTES, TEXT_BYTES,
+};
+use warren_net::internal::{
+    connections::limits::{BROWSER_ADDRESS_BYTES, IDENTIFY_ADDRESS_BYTES, IDENTIFY_BYTES},
+    relay::limits::RELAY_SLOW_BURST,
+};
+
 use crate::{
-    base::{
-        limits::HISTORY_AGE,
-        model::limits::{NICK_BYTES, ROOM_NAME_BYTES, TEXT_BYTES},
-    },
+    base::limits::HISTORY_AGE,
     engine::{
         api::limits::EVENT_BYTES,
         limits::{CONTROL_EVENT_BYTES, DELIVERY, MAX_CLIENTS},
         peering::limits::SILENT_CANDIDATE,
-    },
-    net::{
-        connections::limits::{BROWSER_ADDRESS_BYTES, IDENTIFY_ADDRESS_BYTES, IDENTIFY_BYTES},
-        gossip::limits::{GOSSIP_RPC_BYTES, PUBLISH_HEARTBEATS, STALLED_BYTES},
-        relay::limits::RELAY_SLOW_BURST,
     },
 };
 
@@ -47,26 +49,6 @@ const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usi
 pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;
 
 // ---- rooms and messages -------------------------------------------------------------------------
-
-/// Maximum bytes of a public key in libp2p's protobuf form. It takes 36 for ed25519, and 37 for secp256k1.
-pub(crate) const KEY_BYTES: usize = 64;
-
-/// Maximum bytes of a signature. It takes 64 for ed25519, and up to 72 for secp256k1 (DER).
-pub(crate) const SIGNATURE_BYTES: usize = 96;
-
-/// Maximum bytes of a whole envelope. A longer one is rejected before it is parsed.
-pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
-
-/// Maximum bytes of the padded envelope in a frame of a private room. The rest of the frame takes 160.
-pub(crate) const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
-
-/// The sizes in bytes to which messages of a private room are padded, so that most chat messages look the
-/// same.
-pub(crate) const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
-
-/// Maximum number of edits of one message. The correction that deletes the message carries a replacement for
-/// the message and for each edit, and has to fit into one envelope.
-pub(crate) const EDITS: u8 = 12;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
@@ -100,19 +82,6 @@ pub const STALE_AFTER: Duration = Duration::from_secs(10 * 60);
 /// be ahead. Clocks that NTP sets are less than a second off. Within this time, gossipsub remembers the
 /// message itself: see `SEEN_IDS`.
 pub(crate) const CLOCK_SLACK: Duration = Duration::from_secs(10);
-
-/// How far a received timestamp may be ahead of this node's time and still advance this node's clock, so that
-/// a reply is ordered after the message that it answers.
-pub(crate) const CLOCK_FOLLOWED: Duration = Duration::from_secs(60);
-
-/// How far the timestamps of honest peers can be ahead. It covers peers that continue from their
-/// [`CLOCK_RESERVE`], and peers that have followed those.
-pub(crate) const CLOCK_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// A node stores an upper bound of its timestamps on disk, so that they still increase after a restart. This
-/// is how far ahead of its clock it sets that bound. After a power cut its messages are at most this much
-/// ahead, if it sends one before it knows the time.
-pub(crate) const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// Replaces `CLOCK_RESERVE` on a node whose wall clock is behind its timestamps, so that each timestamp is
 /// just the previous one plus 1. That lasts long, since each millisecond has 65,536 timestamps.

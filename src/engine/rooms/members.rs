@@ -18,20 +18,15 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{
+    Nick, OfflineAfter, Timestamp, features,
+    limits::MEMBERS,
+    names::{Look, UsedNames},
+};
+use warren_net::internal::shares;
 
 use super::limits;
-use crate::{
-    base::{
-        features,
-        flat::FlatMap,
-        model::{
-            Nick, OfflineAfter, Timestamp,
-            limits::MEMBERS,
-            names::{Look, UsedNames},
-        },
-    },
-    net::shares,
-};
 
 /// About how many members answer a new member, so that a large room does not answer with a storm.
 const PRESENCE_ANSWERS: usize = 16;
@@ -407,8 +402,9 @@ pub fn answer_chance(members: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::{names::look_of, testing::nick};
+
     use super::*;
-    use crate::{base::model::names::look_of, tests::nick};
 
     fn sign(nick: &Nick) -> Sign<'_> {
         Sign { nick, is_chat: false, from: [198, 18, 0, 1].into() }

@@ -4,19 +4,13 @@
 use std::path::Path;
 
 use libp2p::PeerId;
-
-use crate::base::{
-    faults::FaultList,
-    features,
-    flat::FlatSet,
-    logs,
-    model::{
-        MuteError,
-        limits::{MUTED, PEER_ID_CHARS},
-    },
-    store::StateFile,
-    text_input,
+use warren_base::{faults::FaultList, flat::FlatSet, store::StateFile, text_input};
+use warren_model::{
+    MuteError, features,
+    limits::{MUTED, PEER_ID_CHARS},
 };
+
+use crate::base::logs;
 
 /// Maximum size of the file of muted peers, in bytes. Each peer takes 53.
 const MUTED_FILE_BYTES: u64 = 64 * 1024;

@@ -13,15 +13,15 @@ use std::{
     sync::Arc,
 };
 
+use warren_base::{base64, errands::Errands, hash::sha256, store, text_input};
+use warren_model::{Room, features};
+
 use super::{
     known_names::{HEADER, NameKind, line, parse, restore_mark},
     limits,
 };
 use crate::{
-    base::{
-        base64, errands::Errands, features, files, hash::sha256, limits::DISK_PATIENCE, logs, model::Room,
-        store, text_input,
-    },
+    base::{files, limits::DISK_PATIENCE, logs},
     engine::settings::name_notes::NameNotes,
 };
 

@@ -45,25 +45,22 @@ use self::{
     waiting::Trigger,
 };
 pub(crate) use self::{round::Neighbours, stretches::NewsAnswer};
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::spans::Spans;
+use warren_model::{
+    Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::{Author, author_of},
+    dating::Steady,
+    features,
+    limits::MEMBERS,
+};
+
 use super::{
     history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
     limits,
 };
-use crate::{
-    base::{
-        features,
-        flat::FlatMap,
-        model::{
-            Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{Author, author_of},
-            dating::Steady,
-            limits::MEMBERS,
-            spans::Spans,
-        },
-    },
-    engine::api::{overtaking::HeldMessages, start_point::MessageInfo},
-};
+use crate::engine::api::{overtaking::HeldMessages, start_point::MessageInfo};
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
 /// been silent longest is evicted.

@@ -22,21 +22,17 @@ use std::{
 use async_channel::{Receiver, Sender};
 use libp2p::identity::Keypair;
 use smol::future;
+use warren_base::{
+    faults::FaultList,
+    rate_limit::Bucket,
+    store::{StateFile, Written},
+};
+use warren_gossip::internal::{message_id, spans::SequenceNumber};
+use warren_model::{Content, DELETED_TEXT, MessageId, MessageRef, Room, Timestamp};
 
 use crate::{
-    base::{
-        faults::FaultList,
-        files,
-        model::{
-            Content, MessageId, Room, Timestamp,
-            cursor::SequenceNumber,
-            links::{DELETED_TEXT, MessageRef},
-        },
-        rate_limit::Bucket,
-        store::{StateFile, Written},
-    },
+    base::files,
     engine::api::{Answer, OutboxMessage, OutboxState, Refusal, reply},
-    net::gossip::message_id,
 };
 
 /// Maximum bytes of the texts of all waiting messages. An edit rewrites the whole file.

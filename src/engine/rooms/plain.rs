@@ -8,9 +8,8 @@ use libp2p::{
     PeerId,
     identity::{Keypair, SigningError},
 };
-
-use super::{envelope::OpenError, weak_key};
-use crate::net::gossip::RawMessage;
+use warren_gossip::internal::RawMessage;
+use warren_model::{envelope::OpenError, is_weak};
 
 /// The prefix of the signed bytes.
 const PREFIX: &[u8] = b"libp2p-pubsub:";
@@ -57,7 +56,7 @@ impl Signer {
             topic: topic.as_bytes(),
             ..RawMessage::default()
         };
-        let signature = super::signature::sign(&self.key, &signed_bytes(&unsigned))?;
+        let signature = warren_model::sign(&self.key, &signed_bytes(&unsigned))?;
         Ok(publish(&RawMessage { signature: &signature, key: &self.public, ..unsigned }))
     }
 }
@@ -72,14 +71,14 @@ pub(crate) fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenErro
         let seqno = u64::from_be_bytes(message.seqno.try_into().ok()?);
         // A peer ID that contains its key has the key after a multihash prefix of two bytes.
         let key = if message.key.is_empty() { message.from.get(2..)? } else { message.key };
-        let key = crate::base::identity::decode_public(key).filter(|key| key.to_peer_id() == author)?;
+        let key = warren_model::identity::decode_public(key).filter(|key| key.to_peer_id() == author)?;
         Some((key, author, seqno))
     };
     let (key, author, seqno) = read().ok_or(OpenError::Forged)?;
-    if weak_key::is_weak(&key) {
+    if is_weak(&key) {
         return Err(OpenError::WeakKey);
     }
-    if !super::signature::verify(&key, &signed_bytes(message), message.signature) {
+    if !warren_model::verify(&key, &signed_bytes(message), message.signature) {
         return Err(OpenError::Forged);
     }
     Ok((author, seqno))

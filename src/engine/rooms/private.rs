@@ -59,6 +59,6 @@ pub(crate) use self::{
 /// Returns the private rooms in a node's file that the identity `own` can open. For tests.
 #[cfg(any(test, feature = "internal"))]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
-    let bytes = crate::base::store::read(file, stored::FILE_BYTES).unwrap_or_default();
+    let bytes = warren_base::store::read(file, stored::FILE_BYTES).unwrap_or_default();
     stored::decode(&bytes, own).rooms.into_readable()
 }

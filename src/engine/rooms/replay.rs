@@ -1,6 +1,6 @@
 //! The replay filter: distinguishes new messages from repeated ones, in limited memory.
 //!
-//! gossipsub remembers message IDs only for [`SEEN_TIME`](crate::net::gossip::limits::SEEN_TIME). This filter
+//! gossipsub remembers message IDs only for [`SEEN_TIME`](warren_gossip::internal::limits::SEEN_TIME). This filter
 //! catches later repetitions. An author's timestamps rise, so the filter keeps each author's latest
 //! timestamps and a floor below them. That is like the sliding window of IPsec (RFC 4303, section 3.4.3), but
 //! with sparse numbers. Of an evicted author it keeps only the latest timestamp: see `traces`. An author
@@ -18,9 +18,11 @@ use std::{
 use libp2p::PeerId;
 
 pub(crate) use self::echoes::Echoes;
+use warren_model::{Timestamp, limits::CLOCK_AHEAD};
+use warren_net::internal::shares;
+
 use self::traces::{HashedMap, Traces};
 use super::limits;
-use crate::{base::model::Timestamp, net::shares};
 
 /// Number of latest timestamps remembered per author. A message older than all of them is stale, so this is
 /// how far gossip may reorder one author's messages.
@@ -180,7 +182,7 @@ impl Replay {
             }
         }
         if arrival.is_live && window.is_from_restarted_author(time) {
-            let ceiling = time.ahead(limits::CLOCK_AHEAD);
+            let ceiling = time.ahead(CLOCK_AHEAD);
             *window = Window { ceiling, ..Window::above(time.previous(), window.from) };
         }
         let freshness = window.check(time);
@@ -314,7 +316,7 @@ impl Window {
             _ => self.seen.len(),
         };
         self.seen.insert(at, time);
-        self.ceiling = self.ceiling.max(time.ahead(limits::CLOCK_AHEAD));
+        self.ceiling = self.ceiling.max(time.ahead(CLOCK_AHEAD));
         if self.seen.len() > REPLAY_WINDOW
             && let Some(evicted) = self.seen.pop_front()
         {

@@ -54,6 +54,15 @@ use smol::future;
 
 pub(crate) use self::privacy::entry::Intent;
 pub(crate) use self::sending::{Arrival, Outcome, Progress};
+use warren_base::optional::{Optional, run_if};
+use warren_gossip::internal::{self as gossip, Router};
+use warren_model::{
+    Nick, Room,
+    features::{HISTORY, LEAVES, OUTBOX},
+    metrics::Metrics,
+};
+use warren_net::internal::protocols::{StreamEvent, Streams};
+
 use self::{
     bridge::Outbound,
     clocks::Clocks,
@@ -85,19 +94,10 @@ use super::{
     replay::Echoes,
 };
 use crate::{
-    base::{
-        features::{self, Optional},
-        logs,
-        metrics::Metrics,
-        model::{Nick, Room},
-    },
+    base::logs,
     engine::{
         api::{Departure, EventBus, Stats},
         room_members::RoomEvent,
-    },
-    net::{
-        gossip::{self, Router},
-        protocols::{StreamEvent, Streams},
     },
 };
 
@@ -118,7 +118,7 @@ pub(crate) struct Rooms {
     references: References,
     /// Reads from the log the messages that cross between a leaf and its hub. Only a build with leaves has
     /// it.
-    outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
+    outbound: Optional<Outbound, { LEAVES.is_built as usize }>,
 }
 
 /// The parts of the node that the rooms borrow while they handle an event.
@@ -549,7 +549,7 @@ impl Rooms {
     /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
     /// the rooms whose ledgers were merged with the stored ones.
     fn poll_recovered_disk(&mut self) -> Vec<Room> {
-        if features::HISTORY.is_built
+        if HISTORY.is_built
             && let Some(merged) =
                 self.shared.log.take_recovered_database(&self.shared.membership, &self.shared.clocks)
         {
@@ -568,7 +568,7 @@ impl Rooms {
         for entry in &restored.large {
             self.references.note_stored(room, entry, &self.shared);
         }
-        if features::HISTORY.is_built
+        if HISTORY.is_built
             && let Some(end) = restored.backlog_end
         {
             readers::load_backlog(room, end, &mut self.shared);
@@ -583,14 +583,12 @@ impl Rooms {
 
     /// Writes all unsaved state, and waits for the disk.
     pub(crate) async fn save(&mut self) {
-        features::run_if(|| features::OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
+        run_if(|| OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
         self.shared.membership.moderation().file().flush().await;
         self.shared.membership.privacy_mut().flush_names().await;
-        features::run_if(|| features::HISTORY.is_built, self.shared.log.await_disk(&self.shared.clocks))
-            .await;
+        run_if(|| HISTORY.is_built, self.shared.log.await_disk(&self.shared.clocks)).await;
         self.poll_recovered_disk();
-        features::run_if(|| features::HISTORY.is_built, self.shared.log.save_history(&self.shared.clocks))
-            .await;
+        run_if(|| HISTORY.is_built, self.shared.log.save_history(&self.shared.clocks)).await;
         self.route_answers();
         self.sending.save_endings().await;
         // The changes that two owners have made at the same time may not be merged yet.

@@ -3,14 +3,10 @@
 use std::path::Path;
 
 use libp2p::PeerId;
+use warren_base::faults::FaultList;
+use warren_model::{Keep, OfflineAfter, Room};
 
-use crate::{
-    base::{
-        faults::FaultList,
-        model::{Keep, OfflineAfter, Room},
-    },
-    engine::settings::name_notes::NameNotes,
-};
+use crate::engine::settings::name_notes::NameNotes;
 
 /// The settings from which [`Rooms`](super::Rooms) is created.
 pub(crate) struct Settings<'a> {
@@ -21,7 +17,7 @@ pub(crate) struct Settings<'a> {
     /// The directory of the history. `None` keeps the history in memory only.
     pub(crate) history_dir: Option<&'a Path>,
     /// The settings of the history on disk.
-    pub(crate) disk: crate::base::model::DiskKeep,
+    pub(crate) disk: warren_model::DiskKeep,
     /// The file that records where the history's disk is mounted.
     pub(crate) disk_file: Option<std::path::PathBuf>,
     /// The directory of the node's jobs, whose files give way to the history.
@@ -99,7 +95,7 @@ impl Settings<'_> {
             mqtt_room: None,
             publish: &[],
             batch_texts: &[],
-            faults: crate::base::fault_list(),
+            faults: warren_model::redaction::fault_list(),
         }
     }
 }

@@ -1,12 +1,9 @@
 //! Parses `--allow` and `--deny`, the lists of peers that may or may not connect.
 
 use libp2p::PeerId;
+use warren_model::{features, limits::PEER_ID_CHARS, redaction::excerpt, spelling};
 
 use super::{ConfigError, at_most};
-use crate::base::{
-    features,
-    model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling},
-};
 
 /// Maximum number of peers in each of `--allow` and `--deny`. A configuration file has room for some more.
 const LISTED_PEERS: usize = 1024;

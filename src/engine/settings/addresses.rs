@@ -6,17 +6,16 @@
 use std::net::IpAddr;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_base::spelling;
+use warren_model::features;
+use warren_net::internal::{
+    address::Host,
+    limits,
+    scope::{self, is_for_browsers},
+    transport::TransportSet,
+};
 
 use super::{ConfigError, at_most};
-use crate::{
-    base::{features, model::spelling},
-    net::{
-        address::Host,
-        limits,
-        scope::{self, is_for_browsers},
-        transport::TransportSet,
-    },
-};
 
 /// Parses the values of an option as addresses, each of which has to pass `check`.
 pub(crate) fn addresses(

@@ -3,19 +3,18 @@
 //! Both build their [`Config`] by calling [`CommonSettings::check`], and then filling in their own fields.
 
 use libp2p::Multiaddr;
+use warren_gossip::internal::limits;
+use warren_model::{
+    Keep,
+    features::{self, Feature},
+};
+use warren_net::internal::{discovery::dht_query::DhtNetwork, transport::TransportSet};
 
-use crate::{
-    base::{
-        features::{self, Feature},
-        model::Keep,
-    },
-    engine::settings::{
-        Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig, MemberRelaying,
-        addresses::{addresses, check_listenable, dialable, external, is_loopback, relays, without_peer},
-        error::NotBuilt,
-        rooms::named_rooms,
-    },
-    net::{discovery::dht_query::DhtNetwork, gossip::limits, transport::TransportSet},
+use crate::engine::settings::{
+    Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig, MemberRelaying,
+    addresses::{addresses, check_listenable, dialable, external, is_loopback, relays, without_peer},
+    error::NotBuilt,
+    rooms::named_rooms,
 };
 
 /// Unchecked settings. Each has the name and the meaning of the program's option.
@@ -112,7 +111,7 @@ impl CommonSettings {
             private_rooms: None,
             name_notes: Default::default(),
             proxy: Default::default(),
-            faults: crate::base::fault_list(),
+            faults: warren_model::redaction::fault_list(),
             identity: IdentitySource::Temporary,
             needs_key_file: false,
             identity_out: None,

@@ -16,21 +16,16 @@
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{base64, spelling};
+use warren_model::{
+    Nick, PeerName,
+    limits::{NICK_BYTES, PEER_ID_CHARS},
+    names::look_of,
+    redaction::excerpt,
+};
 
 use super::{Grantee, Port, expiry::Expiry, naming::Naming, subnet::Subnet};
-use crate::{
-    base::{
-        base64, logs,
-        model::{
-            Nick, PeerName,
-            limits::{NICK_BYTES, PEER_ID_CHARS},
-            names::look_of,
-            redaction::excerpt,
-            spelling,
-        },
-    },
-    engine::limits,
-};
+use crate::{base::logs, engine::limits};
 
 const HEADER: &str = "warren contacts 1\n";
 
@@ -108,10 +103,10 @@ impl ContactList {
     pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
         let mut list = ContactList::default();
         let mut is_damaged = false;
-        let text = crate::base::text_input::decode(bytes);
+        let text = warren_base::text_input::decode(bytes);
         let last_line_number = text.split('\n').count();
         for (number, line) in
-            crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
+            warren_base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
         {
             // A last line without a line end may be truncated. If it grants to `room NAME`, it may then name
             // the wrong room, so it is skipped. Any other line is complete if it can be parsed.
@@ -370,7 +365,7 @@ mod tests {
             format!("{HEADER}contact pi {} {} /ip4/192.0.2.1/tcp/1\n", PeerId::random(), "A".repeat(43));
         let (mut list, _) = ContactList::parse(text.replace(" /ip4", "   /ip4").as_bytes());
         assert_eq!(list.contacts[0].addrs.len(), 1);
-        list.contacts[0].addrs.extend(["", "/dns/a\nallow files room den"].map(crate::tests::addr));
+        list.contacts[0].addrs.extend(["", "/dns/a\nallow files room den"].map(warren_base::testing::addr));
         assert_eq!(list.text(), text);
     }
 

@@ -3,11 +3,8 @@
 use std::{fmt, net::SocketAddr, path::PathBuf};
 
 use libp2p::PeerId;
-
-use crate::{
-    base::model::{Invitation, InvitationError, NameError, limits, spelling},
-    net::{scope::PrefixError, server_name::NameError as ServerNameError},
-};
+use warren_model::{Invitation, InvitationError, NameError, limits, spelling};
+use warren_net::internal::{scope::PrefixError, server_name::NameError as ServerNameError};
 
 /// An option that cannot be used. Each message quotes the value and says what to do.
 #[derive(Debug, thiserror::Error)]

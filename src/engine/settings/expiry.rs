@@ -8,7 +8,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::base::model::dating::{Steady, millis};
+use warren_model::dating::{Steady, millis};
 
 /// The file is written this many times while a permission runs out. A crash shortens the permission by at most
 /// one such part.

@@ -12,13 +12,12 @@
 use std::{fmt, net::Ipv4Addr};
 
 use libp2p::PeerId;
+use warren_base::text_input;
+use warren_model::{features, spelling};
+use warren_net::internal::scope::Prefix;
 
 use super::{ConfigError, Port, Service, lan_service::LanService, tunnels::parse_each};
-use crate::{
-    base::{features, model::spelling, text_input},
-    engine::limits,
-    net::scope::Prefix,
-};
+use crate::engine::limits;
 
 const HEADER: &str = "warren forwards 1";
 
@@ -246,7 +245,7 @@ mod tests {
     use super::*;
 
     fn file(lines: &str) -> String {
-        format!("{HEADER}\n{}", lines.replace("PEER", &crate::tests::peer(1).to_string()))
+        format!("{HEADER}\n{}", lines.replace("PEER", &warren_base::testing::peer(1).to_string()))
     }
 
     #[test]

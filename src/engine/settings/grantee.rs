@@ -3,8 +3,8 @@
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
-
-use crate::base::model::{PeerName, Room, limits, redaction::excerpt, spelling};
+use warren_base::spelling;
+use warren_model::{PeerName, Room, limits, redaction::excerpt};
 
 /// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it
 /// cannot have a permission.

@@ -3,14 +3,12 @@
 
 use std::time::Duration;
 
+use warren_base::memory::machine::Machine;
+use warren_model::{Keep, spelling};
+
 use super::{ConfigError, limits};
 use crate::{
-    base::{
-        files,
-        limits::HISTORY_AGE,
-        memory::machine::Machine,
-        model::{Keep, spelling},
-    },
+    base::{files, limits::HISTORY_AGE},
     engine::limits::HISTORY_BYTES_MOST,
 };
 
@@ -103,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_history_may_be_of_any_age() {
-        let now = crate::base::model::Timestamp::from_ms(1_800_000_000_000);
+        let now = warren_model::Timestamp::from_ms(1_800_000_000_000);
         // The last one is 2^48 ms, which has no bit left in a timestamp.
         for word in ["Forever", "100 years", "281474976710656ms"] {
             let age = keep(Some(word), None).expect(word).age;

@@ -1,6 +1,8 @@
 //! The services by which a peer reaches into a router's network, other than by an address.
 
-use crate::{base::model::spelling, engine::limits};
+use warren_model::spelling;
+
+use crate::engine::limits;
 
 /// The domains in which no stranger can register a name. The list also goes into the proxy auto-configuration
 /// file.

@@ -1,13 +1,11 @@
 //! The settings of direct messages: this node's mailbox, and the peers for which it is a mailbox.
 
 use libp2p::{Multiaddr, PeerId};
+use warren_model::features;
+use warren_net::internal::{limits::ADDRESS_BYTES, scope::peer_of};
 
 use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
-use crate::{
-    base::features,
-    engine::limits,
-    net::{limits::ADDRESS_BYTES, scope::peer_of},
-};
+use crate::engine::limits;
 
 /// How a node handles direct messages.
 #[derive(Clone, Debug, Default)]

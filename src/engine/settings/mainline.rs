@@ -1,6 +1,6 @@
 //! Whether a node uses the mainline DHT, and through which hosts it joins that DHT.
 
-use crate::net::server_name::ServerName;
+use warren_net::internal::server_name::ServerName;
 
 /// Public hosts that introduce newcomers to the DHT.
 const BUILT_IN_HOSTS: [(&str, u16); 3] =

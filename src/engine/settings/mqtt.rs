@@ -6,7 +6,7 @@ pub(crate) mod access;
 use std::{net::SocketAddr, num::NonZeroU32};
 
 pub(crate) use self::access::*;
-use crate::base::model::Room;
+use warren_model::Room;
 
 /// The configuration of the MQTT server.
 #[derive(Clone, Debug)]

@@ -10,11 +10,13 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
+use warren_base::{base64, hash::sha256, store};
+use warren_model::features;
+
 use super::{
     Config, ControlSocket,
     state::{home_state_dir, usual_state_dir},
 };
-use crate::base::{base64, features, hash::sha256, store};
 
 /// The state directories of the system services on Debian and OpenWrt. Commands look there even without a
 /// note.

@@ -8,11 +8,8 @@
 use std::fmt;
 
 use libp2p::PeerId;
-
-use crate::base::{
-    base64,
-    model::{invitation::secret::RoomId, roster_name::RosterName},
-};
+use warren_base::base64;
+use warren_model::{invitation::secret::RoomId, roster_name::RosterName};
 
 /// The fact that a private room gives a device a name. Written as `PEER ROOM NAME`, with the room's ID in
 /// base64url.

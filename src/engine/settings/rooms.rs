@@ -1,12 +1,9 @@
 //! Parses the values of options such as `--room`, each of which is the name of a room or an invitation.
 
 use libp2p::{Multiaddr, PeerId};
+use warren_model::{Invitation, Room, Secret, features, limits};
 
 use super::{addresses::dialable, at_most, error::ConfigError};
-use crate::base::{
-    features,
-    model::{Invitation, Room, Secret, limits},
-};
 
 /// The rooms that an option names, and what their invitations contain.
 #[derive(Default)]

@@ -2,8 +2,10 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use warren_model::{features, spelling};
+
 use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
-use crate::base::{features, logs::Format, model::spelling};
+use crate::base::logs::Format;
 
 /// Where the control socket is: the Unix socket through which commands and other programs talk to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]

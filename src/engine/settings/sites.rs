@@ -2,8 +2,10 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use warren_base::spelling;
+use warren_model::features;
+
 use super::error::ConfigError;
-use crate::base::{features, model::spelling};
 
 /// A value of `--web-host`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::store;
+use warren_model::features;
+
 use super::IdentitySource;
-use crate::base::{features, store};
 
 /// The paths of the files that a node keeps besides its key.
 #[derive(Clone, Debug, PartialEq, Eq)]

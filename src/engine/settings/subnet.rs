@@ -8,10 +8,8 @@ use std::{
     str::FromStr,
 };
 
-use crate::{
-    base::model::spelling,
-    net::scope::{Prefix, PrefixError},
-};
+use warren_model::spelling;
+use warren_net::internal::scope::{Prefix, PrefixError};
 
 /// The first and the last port of a permission that names none.
 const ALL_PORTS: (u16, u16) = (1, u16::MAX);

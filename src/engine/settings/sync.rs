@@ -3,11 +3,10 @@
 
 use std::path::{self, Path};
 
+use warren_base::spelling;
+
 use super::ConfigError;
-use crate::base::{
-    files::mounts::{Mount, MountTable},
-    model::spelling,
-};
+use crate::base::files::mounts::{Mount, MountTable};
 
 /// Parses `--sync`, and returns whether it is `lazy`.
 pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {

@@ -2,12 +2,11 @@
 //! may connect.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
+use warren_base::spelling;
+use warren_model::features;
+use warren_net::internal::transport::TransportSet;
 
 use super::ConfigError;
-use crate::{
-    base::{features, model::spelling},
-    net::transport::TransportSet,
-};
 
 pub(crate) fn transports(
     tcp_only: bool,

@@ -3,6 +3,7 @@
 use std::{fmt, net::SocketAddr, str::FromStr};
 
 use libp2p::PeerId;
+use warren_model::{Nick, features, spelling};
 
 use super::{
     ConfigError, Grantee, at_most,
@@ -10,13 +11,7 @@ use super::{
     lan_service::{LanService, host_name},
     subnet::Subnet,
 };
-use crate::{
-    base::{
-        features,
-        model::{Nick, spelling},
-    },
-    engine::limits,
-};
+use crate::engine::limits;
 
 /// The name of the service that runs the jobs of `warren exec`. No served command can have it.
 const EXEC: &str = "/exec";

@@ -12,11 +12,13 @@
 
 use std::path::PathBuf;
 
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    store,
+};
+
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        files, logs, store,
-    },
+    base::{files, logs},
     engine::{limits, settings::Kept},
 };
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::hash::sha256;
 
 use super::{
     limits,
@@ -19,7 +20,7 @@ use super::{
     worker::{JobError, Worker},
 };
 use crate::{
-    base::{files::name, hash::sha256},
+    base::files::name,
     engine::api::{Transfer, TransferState},
 };
 
@@ -184,13 +185,12 @@ impl Drop for Scratch {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::effort;
+
     use super::*;
-    use crate::{
-        base::{
-            files::traits::{FileMetadata, Kind},
-            limits,
-        },
-        tests::effort,
+    use crate::base::{
+        files::traits::{FileMetadata, Kind},
+        limits,
     };
 
     fn entry(kind: Kind, path: &str, contents: &[u8]) -> Vec<u8> {

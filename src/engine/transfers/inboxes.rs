@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::base::{
+use warren_base::{
     faults::{FaultList, Kind, faults},
     mutex::Mutex,
     store::{self, MountNote, Watch},

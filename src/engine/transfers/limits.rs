@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::net::limits::YAMUX_STREAMS;
+use warren_net::internal::limits::YAMUX_STREAMS;
 
 /// Size of a piece, which has one SHA-256. It is part of the protocol. A running transfer holds one piece in
 /// memory.

@@ -23,6 +23,7 @@ use rustix::{
     fs::{CWD, Mode, OFlags, RenameFlags},
     io::Errno,
 };
+use warren_base::{hash::sha256, memory, store};
 
 use super::{
     placer::{self, Placer},
@@ -31,16 +32,12 @@ use super::{
     wire::{self, HASH_BYTES, PIECE},
 };
 use crate::{
-    base::{
-        files::{
-            self, durable,
-            exceptions::{Exceptions, Reason},
-            name, os_text,
-            packer::Mark,
-            traits::Kind,
-        },
-        hash::sha256,
-        memory, store,
+    base::files::{
+        self, durable,
+        exceptions::{Exceptions, Reason},
+        name, os_text,
+        packer::Mark,
+        traits::Kind,
     },
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };

@@ -20,11 +20,11 @@ use rustix::{
     fs::{AtFlags, Dir, FileType, Mode, OFlags},
     io::Errno,
 };
+use warren_base::hash::sha256;
 
 use super::wire::{self, malformed};
 use crate::base::{
     files::{archive::open_in, name, os_text, owner},
-    hash::sha256,
     limits,
 };
 

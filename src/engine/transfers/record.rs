@@ -14,16 +14,19 @@ use std::{
     sync::Arc,
 };
 
+use warren_base::{
+    faults::{self, FaultList, faults},
+    store::{self, StateFile, Watch},
+};
+
 use super::wire::OfferStatus;
 use crate::{
     base::{
-        faults::{self, FaultList, faults},
         files::{
             self, durable, os_text,
             traits::{FileMetadata, Kind},
         },
         limits,
-        store::{self, StateFile, Watch},
     },
     engine::api::{Transfer, TransferState as State, obstacle},
 };

@@ -16,9 +16,26 @@ use async_channel::{Receiver, Sender};
 use futures::FutureExt;
 use libp2p::{PeerId, Stream};
 use smol::future;
+use warren_base::{
+    delay::Delay,
+    errands::Errands,
+    faults::FaultList,
+    flat::FlatMap,
+    memory::{self, Pressure},
+    on_thread,
+    rate_limit::{self, Bucket, Rate},
+};
+use warren_model::features;
+use warren_net::internal::{
+    CircuitLimit,
+    connections::table::ConnectionTable,
+    protocols::{Protocol, StreamEvent, Streams},
+};
 
-use self::saved::PendingRecords;
-use self::slot::{CommandError, Lane, Slot, StreamProgress, Wait};
+use self::{
+    saved::PendingRecords,
+    slot::{CommandError, Lane, Slot, StreamProgress, Wait},
+};
 use super::{
     inboxes::Inboxes,
     limits,
@@ -28,17 +45,9 @@ use super::{
 };
 use crate::{
     base::{
-        delay::Delay,
-        errands::Errands,
-        faults::FaultList,
-        features,
         files::{archive, name, os_text, traits::Kind},
-        flat::FlatMap,
         limits::{ERRAND_PATIENCE, FILE_PATH_BYTES, STORE_RETRY_MOST},
         logs,
-        memory::{self, Pressure},
-        on_thread,
-        rate_limit::{self, Bucket, Rate},
     },
     engine::{
         api::{
@@ -50,11 +59,6 @@ use crate::{
         limits::FILE_BYTES,
         rooms::Rooms,
         settings::{FileRule, Grantee},
-    },
-    net::{
-        CircuitLimit,
-        connections::table::ConnectionTable,
-        protocols::{Protocol, StreamEvent, Streams},
     },
 };
 

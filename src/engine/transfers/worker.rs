@@ -19,6 +19,12 @@ use futures::{AsyncRead, AsyncWrite, AsyncWriteExt, FutureExt, io::AllowStdIo};
 use libp2p::Stream;
 use rustix::io::Errno;
 use smol::future;
+use warren_base::{
+    faults::{self, faults},
+    hash::sha256,
+    store::Watch,
+    timeout::timeout,
+};
 
 use super::{
     inboxes::Inboxes,
@@ -28,18 +34,12 @@ use super::{
     wire::{self, HASH_BYTES, OfferStatus, PIECE, Preface, Reply, Version},
 };
 use crate::{
-    base::{
-        faults::{self, faults},
-        files::{
-            self,
-            archive::changed,
-            os_text,
-            packer::Packer,
-            traits::{FileMetadata, Kind},
-        },
-        hash::sha256,
-        store::Watch,
-        timeout::timeout,
+    base::files::{
+        self,
+        archive::changed,
+        os_text,
+        packer::Packer,
+        traits::{FileMetadata, Kind},
     },
     engine::api::{Transfer, TransferState as State, obstacle},
 };
@@ -115,7 +115,7 @@ impl Worker {
             Job::Prepare { bytes, has_more } => self.prepare(&bytes, has_more).map_err(JobError::Disk),
             Job::MovePieces(mut stream, version) => {
                 // Give the stream a lower priority than the connection's other streams, and a larger window.
-                crate::net::unread::bulk::mark_bulk(&mut stream);
+                warren_net::internal::unread::bulk::mark_bulk(&mut stream);
                 let mut stream = BlockingStream { stream, stop: self.stop.clone(), blocked_since: None };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {

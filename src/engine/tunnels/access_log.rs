@@ -8,14 +8,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_base::{
+    flat::FlatMap,
+    mutex::Mutex,
+    rate_limit::{Bucket, Rate, Tally},
+};
+
 use super::refusal::refused_target;
 use crate::{
-    base::{
-        flat::FlatMap,
-        logs,
-        mutex::Mutex,
-        rate_limit::{Bucket, Rate, Tally},
-    },
+    base::logs,
     engine::{
         api::Reason,
         settings::{Service, lan_service::LanService},

@@ -21,6 +21,13 @@ use std::{
 use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 use socket2::Socket;
+use warren_base::{delay::Delay, memory, mutex::Mutex};
+use warren_model::features;
+use warren_net::internal::{
+    limits::STREAM_PATIENCE,
+    protocols::Lease,
+    transport::{Carrier, Carriers, Route},
+};
 
 use super::{
     access_log::AccessLog,
@@ -33,17 +40,12 @@ use super::{
     session::{Channel, SendLog, Session},
 };
 use crate::{
-    base::{delay::Delay, features, logs, memory, mutex::Mutex},
+    base::logs,
     engine::{
         api::Reason,
         limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
         ports,
         settings::Service,
-    },
-    net::{
-        limits::STREAM_PATIENCE,
-        protocols::Lease,
-        transport::{Carrier, Carriers, Route},
     },
 };
 

@@ -22,20 +22,19 @@ use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 
 pub(super) use self::connecting::{Target, on_other_loopback};
+use warren_model::features;
+use warren_net::internal::transport::Route;
+
 use self::{connecting::Alternatives, datagrams::Flow};
 use super::{
     limits,
     refusal::refusal,
     session::{Channel, SendLog},
 };
-use crate::{
-    base::features,
-    engine::{
-        api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
-        limits::TUNNEL_CALLS,
-        settings::{Port, Service},
-    },
-    net::transport::Route,
+use crate::engine::{
+    api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
+    limits::TUNNEL_CALLS,
+    settings::{Port, Service},
 };
 
 /// Timeout for connecting to a device in a subnet. It is shorter than [`limits::TUNNEL_OPEN`], so that the

@@ -6,15 +6,18 @@ pub(crate) mod fuzzing;
 mod networks;
 mod port;
 
-use std::net::Ipv4Addr;
-use std::task::{Context, Poll};
+use std::{
+    net::Ipv4Addr,
+    task::{Context, Poll},
+};
 
 use libp2p::PeerId;
+use warren_base::store::StateFile;
 
 use self::{networks::KnownNetworks, port::LocalPort};
 use super::endpoint::Reply;
 use crate::{
-    base::{logs, store::StateFile},
+    base::logs,
     engine::{
         api::{ForwardStatus, Handle, OpenChannel, Refusal},
         limits::GRANTS,

@@ -4,8 +4,9 @@
 //! from one port do not lock out, say, SSH. `driver.rs` creates a new [`MemoryGate`] each time that it polls
 //! a tunnel. The gate only counts, and does no I/O.
 
+use warren_base::{flat::FlatMap, memory::Usage};
+
 use super::session::Channel;
-use crate::base::{flat::FlatMap, memory::Usage};
 
 /// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
 const GUARANTEED_CHANNELS: usize = 6;

@@ -2,16 +2,15 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
-use crate::{
-    engine::{api::Reason, settings::subnet::Subnet},
-    net::{
-        scope::{Prefix, is_local},
-        transport::{
-            local_networks,
-            netlink::routes::{Destination, destination},
-        },
+use warren_net::internal::{
+    scope::{Prefix, is_local},
+    transport::{
+        local_networks,
+        netlink::routes::{Destination, destination},
     },
 };
+
+use crate::engine::{api::Reason, settings::subnet::Subnet};
 
 /// The customary port of Wake-on-LAN.
 const WAKE_PORT: u16 = 9;

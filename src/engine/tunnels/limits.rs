@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::net::connections::limits::CONNECTIONS_LOW;
+use warren_net::internal::connections::limits::CONNECTIONS_LOW;
 
 /// Timeout for opening a channel while its peer is being searched for in the mainline DHT. A node that waits
 /// to be found there is found within a minute.

@@ -15,16 +15,14 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite, future::BoxFuture};
 use libp2p::{Stream, StreamProtocol, swarm::ConnectionId};
+use warren_net::internal::{protocols::Lease, unread::bulk::mark_bulk};
 
 use super::{
     endpoint::TunnelEnd,
     limits,
     session::{SendLog, Session, TunnelHello},
 };
-use crate::{
-    engine::{api::Reason, limits::TUNNEL_CALLS},
-    net::{protocols::Lease, unread::bulk::mark_bulk},
-};
+use crate::engine::{api::Reason, limits::TUNNEL_CALLS};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/tunnel/1.0.0");
 pub(super) const EXPRESS: StreamProtocol = StreamProtocol::new("/warren/tunnel/express/1.0.0");

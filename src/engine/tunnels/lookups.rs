@@ -9,13 +9,12 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 
+use warren_base::timeout::timeout;
 #[cfg(feature = "mdns")]
-use crate::net::discovery::mdns::lookup as multicast;
-use crate::{
-    base::{files, timeout::timeout},
-    engine::settings::lan_service::host_name,
-    net::{scope::Prefix, transport::dns},
-};
+use warren_net::internal::discovery::mdns::lookup as multicast;
+use warren_net::internal::{scope::Prefix, transport::dns};
+
+use crate::{base::files, engine::settings::lan_service::host_name};
 
 /// Maximum number of names of one tunnel that are being looked up or remembered. Each running lookup needs a
 /// thread and sockets. Channels to further names wait.

@@ -14,6 +14,8 @@ use std::{
 
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
+use warren_model::features;
+use warren_net::internal::scope::Prefix;
 
 use super::{
     endpoint::{Target, TunnelEnd, on_other_loopback},
@@ -21,18 +23,14 @@ use super::{
     lookups::Lookups,
     session::{Admission, Channel},
 };
-use crate::{
-    base::features,
-    engine::{
-        api::{Calls, Reason},
-        ports,
-        settings::{
-            Port, Service,
-            lan_service::{LanService, is_in_domain, is_local_name},
-            subnet::Subnet,
-        },
+use crate::engine::{
+    api::{Calls, Reason},
+    ports,
+    settings::{
+        Port, Service,
+        lan_service::{LanService, is_in_domain, is_local_name},
+        subnet::Subnet,
     },
-    net::scope::Prefix,
 };
 
 /// Allows the peer to use one service, or the devices of a subnet.

@@ -20,6 +20,13 @@ use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 use smol::future::or;
 use socket2::{SockAddr, Socket};
+use warren_base::{flat::FlatSet, timeout::io_timeout};
+use warren_model::features;
+use warren_net::internal::{
+    limits::STREAM_PATIENCE,
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    transport::{Carriers, Side},
+};
 
 use super::{
     access_log::AccessLog,
@@ -32,22 +39,14 @@ use super::{
     refusal::refusal,
     session::{EXPIRED, REFUSAL},
 };
-use crate::{
-    base::{features, flat::FlatSet, timeout::io_timeout},
-    engine::{
-        api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
-        limits::TUNNEL_PLACES,
-        removed,
-        room_members::RoomMembers,
-        settings::{
-            ForwardRule, Grantee, Service, TunnelConfig,
-            naming::{Naming, Validity},
-        },
-    },
-    net::{
-        limits::STREAM_PATIENCE,
-        protocols::{Caller, Protocol, StreamEvent, Streams},
-        transport::{Carriers, Side},
+use crate::engine::{
+    api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
+    limits::TUNNEL_PLACES,
+    removed,
+    room_members::RoomMembers,
+    settings::{
+        ForwardRule, Grantee, Service, TunnelConfig,
+        naming::{Naming, Validity},
     },
 };
 

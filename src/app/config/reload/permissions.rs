@@ -7,6 +7,7 @@
 use std::{fs, io::ErrorKind};
 
 use libp2p::PeerId;
+use warren_base::text_input;
 
 use super::ReadOptions;
 use crate::{
@@ -15,10 +16,7 @@ use crate::{
         config::{file, names::replace_names, without_rooms},
         limits::CONFIG_FILE_BYTES,
     },
-    base::{
-        files::{self, os_text},
-        text_input,
-    },
+    base::files::{self, os_text},
     engine::settings::{
         ConfigError, ForwardRule, MqttFiles, TunnelConfig, access, contacts::ContactList, file_rule,
     },

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use warren_model::spelling;
+
 use super::{
     row::{Row, command, operand, option, switch, variant_of},
     session::YES,
@@ -17,7 +19,6 @@ use crate::{
             text,
         },
     },
-    base::model::spelling,
     engine::{
         api::{Command, ContactCommand},
         settings::contacts::{self, Permission},

@@ -4,6 +4,7 @@
 //! overdue after more than 15 minutes offline.
 
 use tinyjson::JsonValue;
+use warren_model::features;
 
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
@@ -15,7 +16,6 @@ use crate::{
             local_time, text,
         },
     },
-    base::features,
     engine::api::{Command, boards::BoardCommand},
 };
 
@@ -174,8 +174,8 @@ fn permissions(access: &JsonValue, field: &str, introduction: &str) -> String {
 fn cells(device: &JsonValue, name: &str, room: &str, role: &str) -> [String; COLUMNS] {
     let or_dash = |field| if device.has(field) { device.text(field).to_owned() } else { "-".to_owned() };
     [
-        text::name(name),
-        text::short(&device.text("peerId")),
+        warren_model::label::name(name),
+        warren_model::label::short(&device.text("peerId")),
         room.into(),
         role.into(),
         presence(device),
@@ -211,7 +211,8 @@ fn remarks(device: &JsonValue) -> String {
     if features::EXEC.is_built {
         let (state, preposition) = if device.has("held") { ("held", "by") } else { ("busy", "for") };
         if device.has("caller") {
-            remarks.push(format!("{state} {preposition} {}", text::name(device.text("caller"))));
+            remarks
+                .push(format!("{state} {preposition} {}", warren_model::label::name(device.text("caller"))));
         } else if device.has("busy") {
             remarks.push(state.to_owned());
         } else if device.has("board") && is_online(device) && !device.has("drained") {

@@ -1,5 +1,10 @@
 //! Parses the commands that create invitations to a room, and defines the commands that revoke one.
 
+use warren_model::{
+    Invitation, Role, features,
+    invitation::terms::{InvitationId, Terms},
+};
+
 use super::{
     roster,
     row::{Row, command, operand, option, switch, variant_of},
@@ -9,13 +14,6 @@ use crate::{
     app::{
         cli::{Group, Spec, Times},
         frontend::json::{BadLine, Fields, Reading, quote},
-    },
-    base::{
-        features,
-        model::{
-            Invitation, Role,
-            invitation::terms::{InvitationId, Terms},
-        },
     },
     engine::{
         api::{

@@ -3,12 +3,11 @@
 //! A payload that does not fit one JSON line is uploaded with `send_large` and `append`, and fetched with
 //! `read`. `save` writes an attachment to disk, and `download` reads a received file.
 
+use warren_base::base64;
+use warren_model::{Data, large::Large};
+
 use crate::{
     app::frontend::json::{BadLine, Fields},
-    base::{
-        base64,
-        model::{Data, large::Large},
-    },
     engine::api::{ClientTask, Command, Part, Upload},
 };
 

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use warren_model::spelling;
+
 use super::{AnswerContext, named};
 use crate::{
     app::{
@@ -14,7 +16,6 @@ use crate::{
             json::{BadLine, Fields, Object, Reading, quote},
         },
     },
-    base::model::spelling,
     engine::{
         api::{Command, PairRequest},
         node::limits::PAIRING_PERMISSIONS,

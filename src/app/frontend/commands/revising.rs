@@ -3,6 +3,11 @@
 //! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
 //! default is the latest message. The `TYPED_` rows are the forms for a chat.
 
+use warren_model::{
+    MessageRef,
+    features::{self, HISTORY},
+};
+
 use super::{
     row::{Row, command, operand, option, variant_of},
     usage::first_word,
@@ -15,10 +20,6 @@ use crate::{
             json::{BadLine, Fields, Reading, quote},
             text::one_line,
         },
-    },
-    base::{
-        features::{self, HISTORY},
-        model::links::MessageRef,
     },
     engine::api::{
         Command, SendMode,

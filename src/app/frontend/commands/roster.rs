@@ -1,6 +1,11 @@
 //! Defines the commands that list or change a roster, and formats their answers.
 
 use tinyjson::JsonValue;
+use warren_model::{
+    PeerName, features, label,
+    recovery_code::{RecoveryCode, RecoveryCodeError},
+    roster_name::RosterName,
+};
 
 use super::{
     row::{Row, command, operand, option, switch},
@@ -13,14 +18,6 @@ use crate::{
             display::View,
             json::{self, BadLine, Fields, Reading},
             local_time, text,
-        },
-    },
-    base::{
-        features,
-        model::{
-            PeerName, label,
-            recovery_code::{RecoveryCode, RecoveryCodeError},
-            roster_name::RosterName,
         },
     },
     engine::api::{
@@ -283,7 +280,7 @@ pub(super) fn entry(item: &JsonValue) -> String {
     let who = match item.text("name") {
         _ if !is_invitation => label(item),
         "" => "for anybody".into(),
-        name => format!("for {}", text::name(name)),
+        name => format!("for {}", label::name(name)),
     };
     let when: String = if is_invitation {
         date_with_prefix("expiresMs", "until ").unwrap_or("until revoked".into())
@@ -309,7 +306,7 @@ pub(super) fn entry(item: &JsonValue) -> String {
         if item.has("invitationId") { format!(", ID {}", item.text("invitationId")) } else { String::new() };
     let mut details = String::new();
     if item.has("version") && !item.has("local") {
-        details = format!(", warren {}", text::name(item.text("version")));
+        details = format!(", warren {}", label::name(item.text("version")));
     }
     if let Some(backlog) = item.number("backlog").filter(|lines| *lines > 0.0 || item.text("role") == "leaf")
     {

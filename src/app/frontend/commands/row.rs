@@ -2,6 +2,8 @@
 //!
 //! The methods drop the texts and functions that this build cannot use, to keep small builds small.
 
+use warren_model::features::{CONTROL, Feature, ROOMS};
+
 use crate::{
     app::{
         cli::{self, Grammar, Group, Spec},
@@ -10,7 +12,6 @@ use crate::{
             json::{BadLine, Fields},
         },
     },
-    base::features::{CONTROL, Feature, ROOMS},
     engine::api::Command,
 };
 

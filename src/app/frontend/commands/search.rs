@@ -1,5 +1,7 @@
 //! Defines the commands `search` and `export`. Both read the history of a room.
 
+use warren_model::{features, words::Words};
+
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
     app::{
@@ -9,7 +11,6 @@ use crate::{
             json::{BadLine, Fields, Reading, quote},
         },
     },
-    base::{features, model::words::Words},
     engine::api::{
         ClientTask, Command, limits,
         search::{Bookmark, Search},

@@ -1,12 +1,13 @@
 //! Reads the fields in which a client describes its own session, so that a command does not end it unasked.
 
+use warren_model::features;
+
 use super::row::switch;
 use crate::{
     app::{
         cli::Spec,
         frontend::json::{self, BadLine, Fields},
     },
-    base::features,
     engine::api::{Command, Login, Session},
 };
 

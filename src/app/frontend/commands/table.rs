@@ -3,6 +3,11 @@
 //! `row.rs` defines the methods that build a [`Row`], and `View::fill` the syntax of its templates. A row's
 //! function gets the command's JSON fields as `f`.
 
+use warren_model::{
+    Content, Role,
+    features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
+};
+
 use super::{
     inviting, leaves, revising, roster,
     row::{Row, command, operand, option, switch, variant_of},
@@ -17,10 +22,6 @@ use crate::{
             json::{BadLine, Fields, Reading},
             text::messages_only_here,
         },
-    },
-    base::{
-        features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
-        model::{Content, Role},
     },
     engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, Visit, limits},
 };

@@ -15,6 +15,9 @@ use std::{
 use futures::{StreamExt, stream::FuturesUnordered};
 use smol::future;
 use socket2::SockRef;
+use warren_base::{delay::Delay, mutex::Mutex};
+use warren_model::features;
+use warren_net::internal::transport::readiness::Polled;
 
 use super::{
     slots::{Capacity, Slot, Slots},
@@ -30,9 +33,8 @@ use crate::{
         stdio::{Line, Lines, Output},
         terminal,
     },
-    base::{delay::Delay, features, logs, mutex::Mutex},
+    base::logs,
     engine::{api::Handle, limits::CONTROL_EVENT_BYTES, tunnels::limits::TUNNEL_CHANNELS},
-    net::transport::readiness::Polled,
 };
 
 /// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each

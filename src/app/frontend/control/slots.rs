@@ -11,9 +11,10 @@ use std::{
     time::Instant,
 };
 
+use warren_base::memory::{self, limits::LEAST_BYTES};
+
 use crate::{
     app::frontend::limits::CONTROL_CLIENTS,
-    base::memory::{self, limits::LEAST_BYTES},
     engine::{
         limits::{CONTROL_EVENT_BYTES, MAX_CLIENTS},
         ports,

@@ -12,6 +12,12 @@ use std::{
 use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
+use warren_base::optional::run_if;
+use warren_model::{
+    PeerName,
+    features::{EXEC, REQUESTS},
+};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use crate::{
     app::frontend::{
@@ -19,14 +25,12 @@ use crate::{
         passing,
         requests::{self, Requests},
     },
-    base::{features, model::PeerName},
     engine::{
         api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         proxy,
         settings::{Audience, Port, Service, lan_service::LanService, naming::Naming},
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket.
@@ -36,8 +40,8 @@ pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, requests: Arc<Requ
     let socket = Arc::new(socket.into());
     let mut client =
         UpgradedClient { socket, requests, handle, passes_sockets, serves_all_users, peer_alias: None };
-    if !features::EXEC.is_built && (line.is_any() || line.is_runner()) {
-        return client.answer(&Err(Refusal::NotBuilt(features::EXEC.noun)));
+    if !EXEC.is_built && (line.is_any() || line.is_runner()) {
+        return client.answer(&Err(Refusal::NotBuilt(EXEC.noun)));
     }
     let result = match line.upgrade().and_then(|upgrade| Ok((upgrade, line.namings()?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
@@ -88,8 +92,8 @@ impl UpgradedClient {
             }
             Upgrade::Serve(..) | Upgrade::Answer(..) | Upgrade::Request => {
                 let calls = self.pass_calls(upgrade, namings);
-                let passed = features::run_if(|| features::REQUESTS.is_built, calls).await;
-                return passed.unwrap_or(Err(Refusal::NotBuilt(features::REQUESTS.noun)));
+                let passed = run_if(|| REQUESTS.is_built, calls).await;
+                return passed.unwrap_or(Err(Refusal::NotBuilt(REQUESTS.noun)));
             }
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
             Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },

@@ -12,6 +12,7 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_model::{PeerName, Room, profile};
 
 use super::{CtlError, client::ControlClient, connect};
 use crate::{
@@ -19,7 +20,6 @@ use crate::{
         json::{Object, Reading, value::string},
         passing,
     },
-    base::model::{PeerName, Room, profile},
     engine::settings::jobs::has_passed,
 };
 

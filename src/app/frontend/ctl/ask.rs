@@ -7,6 +7,7 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_model::{PeerName, features};
 
 use super::{
     CtlError, RefusedCommand,
@@ -30,11 +31,7 @@ use crate::{
             text::printable,
         },
     },
-    base::{
-        features,
-        model::PeerName,
-        standard_streams::{print_error, waiting, write},
-    },
+    base::standard_streams::{print_error, waiting, write},
     engine::{
         requests::{LONGEST_WAIT, REQUEST_BYTES, check_length},
         settings::Service,

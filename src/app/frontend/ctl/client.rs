@@ -25,6 +25,13 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
 pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
+use warren_model::{
+    PeerName, Room,
+    limits::{MEMBERS, ROOMS},
+    release::Release,
+    spelling,
+};
+
 use super::{CtlError, RefusedCommand, limits, version};
 use crate::{
     app::frontend::{
@@ -34,12 +41,6 @@ use crate::{
     },
     base::{
         limits::CONTROL_LOCK,
-        model::{
-            PeerName, Room,
-            limits::{MEMBERS, ROOMS},
-            release::Release,
-            spelling,
-        },
         signals::Signals,
         standard_streams::{print_error, waiting},
     },

@@ -5,11 +5,11 @@
 
 use libp2p::PeerId;
 use tinyjson::JsonValue;
+use warren_model::{PeerName, features};
 
 use super::{CtlError, connect};
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{features, model::PeerName},
     engine::settings::Grantee,
 };
 

@@ -21,19 +21,21 @@ use std::{
 };
 
 use rustix::{fs::FlockOperation, io::Errno};
+use warren_base::{
+    faults::FaultList,
+    store::{self, MountNote, Watch},
+};
+use warren_model::{
+    Room,
+    cursor::saved::{RETAINED_CHARS, ReadValue, SavedCursor},
+    limits::{CURSOR_CHARS, CURSOR_WORD_CHARS},
+};
 
 use super::CtlError;
 use crate::{
     base::{
-        faults::FaultList,
         files::{durable, os_text, owner},
-        model::{
-            Room,
-            cursor::saved::{RETAINED_CHARS, ReadValue, SavedCursor},
-            limits::{CURSOR_CHARS, CURSOR_WORD_CHARS},
-        },
         standard_streams::print_error,
-        store::{self, MountNote, Watch},
     },
     engine::settings::home_state_dir,
 };
@@ -120,7 +122,7 @@ impl CursorFile {
     fn read(&mut self) -> io::Result<Option<SavedCursor>> {
         let mut bytes = Vec::new();
         self.file.try_clone()?.take(MAX_FILE_BYTES as u64).read_to_end(&mut bytes)?;
-        let text = crate::base::text_input::decode(&bytes);
+        let text = warren_base::text_input::decode(&bytes);
         match text.strip_prefix(self.header.as_str()) {
             _ if bytes.is_empty() => Ok(None),
             Some(_) if bytes.len() == MAX_FILE_BYTES => {

@@ -3,7 +3,8 @@
 //! `--escape` uses the format of `printf %b`: `\\`, `\n`, `\r` and `\t`, and `\xHH` for any other byte that
 //! is not printable text. An empty message is `\c`, since empty lines are skipped on input.
 
-use crate::base::{model::unprintable, scan};
+use warren_base::spelling::unprintable;
+use warren_model::scan;
 
 /// The bytes that are escaped by a letter, each with its letter.
 const LETTERS: [(u8, u8); 4] = [(b'\\', b'\\'), (b'\n', b'n'), (b'\r', b'r'), (b'\t', b't')];

@@ -14,6 +14,8 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_base::base64;
+use warren_model::Room;
 
 use super::{
     CtlError,
@@ -28,9 +30,7 @@ use crate::{
         text::one_line,
     },
     base::{
-        base64,
         files::{self, durable, name, os_text},
-        model::Room,
         standard_streams::{print_error, waiting},
     },
     engine::{api::limits::HISTORY_SHOWN_MOST, blobs::limits::PAYLOAD_PATIENCE_MOST},

@@ -1,7 +1,7 @@
 //! Suggests the filter that a user of `warren sub` has probably meant, in the cases in which the command would
 //! otherwise wait in silence.
 
-use crate::base::model::{Pattern, Room};
+use warren_model::{Pattern, Room};
 
 /// Describes what the command waits for.
 pub(super) fn awaited(room: &Room, pattern: Option<&Pattern>) -> String {

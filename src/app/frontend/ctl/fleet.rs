@@ -11,6 +11,11 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_base::{
+    on_thread::{self, start_reactor},
+    timeout::timeout,
+};
+use warren_model::features;
 
 use super::{
     CtlError, RefusedCommand,
@@ -30,12 +35,7 @@ use crate::{
             text,
         },
     },
-    base::{
-        features,
-        on_thread::{self, start_reactor},
-        standard_streams::{print_error, waiting},
-        timeout::timeout,
-    },
+    base::standard_streams::{print_error, waiting},
     engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
 };
 

@@ -20,6 +20,8 @@ use rustix::{
     io::Errno,
 };
 use socket2::Socket;
+use warren_base::{on_thread, timeout::timeout};
+use warren_model::PeerName;
 
 use super::{
     CtlError, address,
@@ -36,12 +38,7 @@ use crate::{
             stdio,
         },
     },
-    base::{
-        model::PeerName,
-        on_thread,
-        standard_streams::{print_error, write},
-        timeout::timeout,
-    },
+    base::standard_streams::{print_error, write},
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,

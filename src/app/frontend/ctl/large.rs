@@ -10,6 +10,8 @@ use std::{
 
 use rustix::stdio::stdout;
 use tinyjson::JsonValue;
+use warren_base::base64;
+use warren_model::{Data, Room};
 
 use super::{
     CtlError,
@@ -18,10 +20,6 @@ use super::{
 };
 use crate::{
     app::frontend::json::{self, Object, Reading},
-    base::{
-        base64,
-        model::{Data, Room},
-    },
     engine::{api::limits::PART_BYTES, blobs::limits::PAYLOAD_PATIENCE_MOST},
 };
 

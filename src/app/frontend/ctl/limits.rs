@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use crate::{
-    engine::{api::limits::SEND_MESSAGES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK_TIMEOUT},
-    net::gossip::limits::PUBLISH_PATIENCE,
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+
+use crate::engine::{
+    api::limits::SEND_MESSAGES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK_TIMEOUT,
 };
 
 /// How long a client waits for the node's answer. It exceeds [`PUBLISH_PATIENCE`], the time for which the

@@ -9,6 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_model::PeerName;
+
 use super::{
     CtlError,
     client::{ControlClient, ReceivedLine, limit_first_answer},
@@ -20,7 +22,7 @@ use super::{
 };
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{model::PeerName, standard_streams::waiting},
+    base::standard_streams::waiting,
     engine::tunnels::limits,
 };
 

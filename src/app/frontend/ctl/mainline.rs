@@ -4,13 +4,15 @@
 
 use std::io::{self, IsTerminal};
 
+use warren_model::features;
+
 use super::{CtlError, client::ControlClient, is_terminal};
 use crate::{
     app::frontend::{
         json::{Object, Reading},
         mainline::{QUESTION, answer},
     },
-    base::{features, standard_streams::write},
+    base::standard_streams::write,
 };
 
 /// When [`offer`] may ask the user.

@@ -10,6 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_base::faults::Kind;
+use warren_model::{PeerName, Room, features};
+
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
@@ -33,9 +36,6 @@ use crate::{
     },
     base::{
         error_stream::write_error,
-        faults::Kind,
-        features,
-        model::{PeerName, Room},
         standard_streams::{print_error, waiting},
     },
     engine::api::Command,

@@ -1,6 +1,8 @@
 //! Implements `warren page`, which prints an HTML file with which a browser joins a room of this node.
 
 use libp2p::Multiaddr;
+use warren_model::Role;
+use warren_net::internal::scope;
 
 use super::{CtlError, connect, invitation, print};
 use crate::{
@@ -11,8 +13,7 @@ use crate::{
             peer_page::PeerPage,
         },
     },
-    base::{files::durable, model::Role, standard_streams::print_error},
-    net::scope,
+    base::{files::durable, standard_streams::print_error},
 };
 
 /// The warning for a page whose addresses are not reachable from other networks.
@@ -21,7 +22,7 @@ const LOCAL_ONLY: &str = "this file works only in this network: the node knows o
 
 /// Prints the browser client, configured with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
-    let room = args.room.as_deref().map(crate::base::model::Room::read).transpose()?;
+    let room = args.room.as_deref().map(warren_model::Room::read).transpose()?;
     let page = PeerPage::load().map_err(CtlError::Failed)?;
     let mut client = connect(args.control)?;
     let status = client.ask(&Object::command("status"))?.value;

@@ -13,6 +13,7 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_model::features;
 
 use super::{
     CtlError, address,
@@ -30,7 +31,7 @@ use crate::{
             text::one_line,
         },
     },
-    base::{features, files::os_text, limits, standard_streams::print_error},
+    base::{files::os_text, limits, standard_streams::print_error},
     engine::api::directions::bootstrap_option,
 };
 

@@ -16,6 +16,9 @@ use std::{
 
 use libp2p::Multiaddr;
 use tinyjson::JsonValue;
+use warren_base::text_input;
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_model::{Content, Data, Invitation, Room, Subject, limits, scan, series, spelling};
 
 use super::{
     CtlError, InputLines, address,
@@ -35,22 +38,15 @@ use crate::{
     },
     base::{
         limits::LINES_READ_BYTES,
-        model::{Content, Data, Invitation, Room, Subject, limits, spelling},
-        scan,
         standard_streams::{print_error, waiting, write},
-        text_input,
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
     engine::{
         api::Refusal,
         blobs::limits::PAYLOAD_PATIENCE_MOST,
         limits::LARGE_BYTES,
-        rooms::{
-            limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST},
-            series,
-        },
+        rooms::limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST},
     },
-    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for

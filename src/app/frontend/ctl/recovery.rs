@@ -6,6 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_base::text_input;
+use warren_model::{
+    PeerName, features,
+    recovery_code::{RecoveryCode, RecoveryCodeError},
+};
+
 use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
@@ -20,15 +26,7 @@ use crate::{
         limits::LINE_BYTES,
         mainline,
     },
-    base::{
-        features,
-        model::{
-            PeerName,
-            recovery_code::{RecoveryCode, RecoveryCodeError},
-        },
-        standard_streams::print_error,
-        text_input,
-    },
+    base::standard_streams::print_error,
 };
 
 /// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from

@@ -26,6 +26,7 @@ use rustix::{
     process::{self, Pid, WaitOptions},
 };
 use smol::future::{block_on, or};
+use warren_base::on_thread;
 
 use super::{
     CtlError, connect,
@@ -42,7 +43,7 @@ use crate::{
             text::printable,
         },
     },
-    base::{on_thread, signals::Signals, spawn::Spawn, standard_streams::print_error},
+    base::{signals::Signals, spawn::Spawn, standard_streams::print_error},
     engine::{
         limits::DELIVERY_LOOK,
         requests,

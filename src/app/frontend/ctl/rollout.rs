@@ -3,11 +3,12 @@
 use std::{thread, time::Instant};
 
 use tinyjson::JsonValue;
+use warren_model::label;
 
 use super::{CtlError, forward::reconnect, job::Job, limits::NODE_RETRY, pubsub::seconds};
 use crate::{
     app::frontend::json::{Reading, value::field},
-    base::{model::label, standard_streams::waiting},
+    base::standard_streams::waiting,
 };
 
 /// Maximum number of leaves that the error names. The output lists all of them.

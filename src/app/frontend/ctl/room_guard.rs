@@ -16,6 +16,8 @@ use std::{
 };
 
 use libp2p::Multiaddr;
+use warren_base::{spelling, store, text_input};
+use warren_model::{Invitation, Room};
 
 use super::{
     CtlError,
@@ -31,11 +33,7 @@ use crate::{
         frontend::json::{Object, Reading},
         limits,
     },
-    base::{
-        files::{expanded, os_text},
-        model::{Invitation, Room, spelling},
-        store, text_input,
-    },
+    base::files::{expanded, os_text},
     engine::{
         api::Refusal,
         rooms::{known_names, noted_names},

@@ -1,5 +1,7 @@
 //! Implements `warren send`, which gives the node one chat message at a time, and waits for no receiver.
 
+use warren_model::Room;
+
 use super::{
     CtlError,
     client::ControlClient,
@@ -11,7 +13,7 @@ use super::{
 };
 use crate::{
     app::frontend::{commands::AnswerContext, json::Object},
-    base::{model::Room, standard_streams::print_error},
+    base::standard_streams::print_error,
 };
 
 /// Sends the given words, or else each non-empty line of standard input.

@@ -18,6 +18,7 @@ use std::{
 };
 
 use rustix::process::{Pid, WaitOptions, geteuid, waitpid};
+use warren_model::features;
 
 use self::user_unit::{PACKAGED_PROGRAM, UserUnit};
 use super::{
@@ -28,7 +29,7 @@ use super::{
     },
 };
 use crate::{
-    base::{features, files, standard_streams::print_error},
+    base::{files, standard_streams::print_error},
     engine::settings::{
         Config,
         name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},

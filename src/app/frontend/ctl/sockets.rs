@@ -12,11 +12,13 @@ use std::{
     sync::OnceLock,
 };
 
+use warren_model::{features, identity};
+
 use self::user_dirs::UserDirs;
 use super::{CtlError, client::ControlClient};
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{features, files::os_text, identity},
+    base::files::os_text,
     engine::settings::{self, name_notes::SERVICE_SOCKETS},
 };
 

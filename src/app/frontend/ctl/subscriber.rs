@@ -7,6 +7,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::{process::Signal, stdio::stdout};
 use tinyjson::JsonValue;
+use warren_base::base64;
+use warren_model::{
+    Pattern, Room, Subject,
+    cursor::saved::{ReadValue, ReadValues, SavedCursor},
+    spelling,
+};
 
 use super::{
     CtlError,
@@ -27,12 +33,6 @@ use crate::{
         },
     },
     base::{
-        base64,
-        model::{
-            Pattern, Room, Subject,
-            cursor::saved::{ReadValue, ReadValues, SavedCursor},
-            spelling,
-        },
         signals::{Signals, is_ignored},
         standard_streams::{Waiting, print_error, waiting, write},
     },

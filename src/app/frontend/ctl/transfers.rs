@@ -18,6 +18,8 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, Timespec};
 use tinyjson::JsonValue;
+use warren_base::base64;
+use warren_model::PeerName;
 
 use super::{
     CtlError,
@@ -34,7 +36,6 @@ use crate::{
         text,
     },
     base::{
-        base64,
         files::{
             self,
             archive::name_of,
@@ -44,7 +45,6 @@ use crate::{
             traits::{FileMetadata, Kind},
         },
         limits::FILE_NAME_BYTES,
-        model::PeerName,
         standard_streams::print_error,
     },
     engine::{

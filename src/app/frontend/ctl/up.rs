@@ -23,6 +23,9 @@ use std::{
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tinyjson::JsonValue;
+use warren_base::text_input;
+use warren_model::{Invitation, Role, code::Code, features, limits::NICK_BYTES};
+use warren_net::internal::scope;
 
 use self::{changes::Reload, relay::RelayAddresses};
 use super::{
@@ -45,11 +48,8 @@ use crate::{
         },
     },
     base::{
-        features,
         files::{self, durable, os_text},
-        model::{Invitation, Role, code::Code, limits::NICK_BYTES},
         standard_streams::{print_error, waiting},
-        text_input,
     },
     engine::{
         settings::{
@@ -58,7 +58,6 @@ use crate::{
         },
         state_dir::TEMPORARY_IDENTITY_FAULT,
     },
-    net::scope,
 };
 
 /// How long `warren up` waits for a relay reservation, without which the next invitation would lack the

@@ -4,6 +4,8 @@
 use std::fmt::Write as _;
 
 use tinyjson::JsonValue;
+use warren_base::memory;
+use warren_model::{features, label};
 
 use super::{View, may_show, or_none, verdict};
 use crate::{
@@ -11,7 +13,6 @@ use crate::{
         json::{self, Reading},
         local_time, text,
     },
-    base::{features, memory, model::label},
     engine::api::advice::NOTHING_TO_DO,
 };
 
@@ -176,7 +177,7 @@ fn room_rows<'a>(status: &JsonValue, row: &mut dyn FnMut(&'a str, String)) {
 /// Describes the hold on a test board: `by ada, last heard 95 s ago; free in 535 s unless it is renewed, or sooner
 /// with 'warren release'`.
 fn describe_hold(hold: &JsonValue) -> String {
-    let holder = text::name(hold.text(if hold.has("name") { "name" } else { "peerId" }));
+    let holder = label::name(hold.text(if hold.has("name") { "name" } else { "peerId" }));
     let seconds = |name| hold.number(name).unwrap_or_default() as u64 / 1000;
     format!(
         "by {holder}, last heard {} s ago; free in {} s unless it is renewed, or sooner with 'warren release'",

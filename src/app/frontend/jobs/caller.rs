@@ -17,6 +17,7 @@ use std::{
 };
 
 use smol::future::block_on;
+use warren_base::on_thread;
 
 use self::{
     manifest::Manifest,
@@ -38,7 +39,6 @@ use crate::{
             json::Reading,
         },
     },
-    base::on_thread,
     engine::{settings::Service, tunnels::limits::FLEET_NODES},
 };
 

@@ -20,6 +20,7 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use futures::StreamExt;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use self::{
     board::{Board, Change},
@@ -33,7 +34,6 @@ use crate::{
         settings::Service,
         tunnels::limits::TUNNEL_CHANNELS,
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// The frontend of the jobs. Dropping it withdraws the service, and closes the waiting calls.

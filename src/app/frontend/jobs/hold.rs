@@ -29,6 +29,8 @@ use rustix::process::{self, Signal};
 use smol::future::{self, block_on, or};
 
 pub use self::guard::{GUARD_ARGUMENT, GuardCalls, run_guard};
+use warren_base::on_thread;
+
 use super::{
     WAS_INTERRUPTED,
     caller::{HOLD_VARIABLE, board_query, no_thread, notices, report, wait_reporter},
@@ -48,7 +50,7 @@ use crate::{
             passing,
         },
     },
-    base::{on_thread, signals::is_ignored},
+    base::signals::is_ignored,
 };
 
 /// The signals that are passed on. This process outlasts them, so that the command can still clean up its board.

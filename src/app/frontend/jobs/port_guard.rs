@@ -8,10 +8,11 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_base::on_thread;
 
 use crate::{
     app::frontend::json::Reading,
-    base::{files, on_thread},
+    base::files,
     engine::{local_ports, settings::Config},
 };
 

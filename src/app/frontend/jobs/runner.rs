@@ -54,6 +54,9 @@ use rustix::{
 use smol::future::block_on;
 
 pub use self::init::{INIT_ARGUMENT, InitCalls, run_init};
+use warren_base::{mutex::Mutex, on_thread};
+use warren_model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling};
+
 use self::{
     account::Account,
     download::Download,
@@ -79,14 +82,7 @@ use crate::{
             passing,
         },
     },
-    base::{
-        files::os_text,
-        model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling},
-        mutex::Mutex,
-        on_thread,
-        signals::Signals,
-        standard_streams::print_error,
-    },
+    base::{files::os_text, signals::Signals, standard_streams::print_error},
     engine::local_ports::JOB_INIT_ARGUMENT,
 };
 

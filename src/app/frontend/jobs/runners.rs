@@ -16,6 +16,8 @@ use std::{
 
 use rustix::process::{self, WaitOptions};
 use tinyjson::JsonValue;
+use warren_base::on_thread;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::{dispatch::Dispatcher, port_guard};
 use crate::{
@@ -23,12 +25,11 @@ use crate::{
         config::{file::named_files, reload::ReadOptions},
         frontend::json::{self, Object, Reading, value::string},
     },
-    base::{files::os_text, logs, on_thread, spawn::Spawn},
+    base::{files::os_text, logs, spawn::Spawn},
     engine::{
         api::{Answer, Handle, Refusal, boards::BoardEvent},
         settings::{Config, ControlSocket, IdentitySource},
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// The environment variable that tells a runner that its standard input is its connection to the node. Its value

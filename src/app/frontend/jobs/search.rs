@@ -28,6 +28,9 @@ use async_channel::Sender;
 use libp2p::PeerId;
 use smol::future::{Boxed, FutureExt, zip};
 use tinyjson::JsonValue;
+use warren_base::{delay::Delay, timeout::timeout};
+use warren_model::{PeerName, Room, profile};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use self::{
     call::{OpenCall, read_byte},
@@ -40,11 +43,6 @@ use crate::{
         json::{self, Object, Reading, value::string},
         passing,
     },
-    base::{
-        delay::Delay,
-        model::{PeerName, Room, profile},
-        timeout::timeout,
-    },
     engine::{
         api::{
             Handle, Reason, Refusal,
@@ -53,7 +51,6 @@ use crate::{
         requests::{self, PAUSES, RequestStream, framed::Framed},
         settings::Service,
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// Interval at which a search looks for new devices, and tells its client that it still waits.

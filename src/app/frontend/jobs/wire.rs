@@ -36,8 +36,7 @@ use async_channel::Sender;
 use ring::digest::{Context, SHA256};
 use rustix::process::Signal;
 use smol::future::block_on;
-
-use crate::base::{mutex::Mutex, on_thread, timeout::timeout};
+use warren_base::{mutex::Mutex, on_thread, timeout::timeout};
 
 /// Time without any byte after which the other end counts as dead. A change of networks takes less.
 pub(super) const SILENCE: Duration = Duration::from_secs(15);

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use warren_model::features;
+
 use super::{object::Object, value::string};
-use crate::{
-    base::features,
-    engine::{
-        api::Holder,
-        settings::{Grantee, contacts::Permission},
-    },
+use crate::engine::{
+    api::Holder,
+    settings::{Grantee, contacts::Permission},
 };
 
 /// Adds the holders of permissions to an answer, and a note if there is a warning about a permission.

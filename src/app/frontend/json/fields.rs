@@ -7,6 +7,11 @@
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
+use warren_base::{base64, limits::COMMAND_WORD_BYTES};
+use warren_model::{
+    Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject, cursor::Cursor,
+    features, redaction::excerpt, roster_name::RosterName, spelling,
+};
 
 use super::{
     BadLine,
@@ -14,14 +19,7 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{
-        base64, features, files,
-        model::{
-            Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
-            cursor::Cursor, limits::COMMAND_WORD_BYTES, redaction::excerpt, roster_name::RosterName,
-            spelling,
-        },
-    },
+    base::files,
     engine::{
         api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
         rooms::limits::BATCH_MESSAGES,

@@ -1,14 +1,11 @@
 //! Encodes messages with a large payload. They have their own event and their own list in answers, so that no
 //! program mistakes one for an ordinary data message that has no bytes.
 
+use warren_base::base64;
+use warren_model::{Data, Message, large::Large};
+
 use super::{Object, message};
-use crate::{
-    base::{
-        base64,
-        model::{Data, Message, large::Large},
-    },
-    engine::api::search::Search,
-};
+use crate::engine::api::search::Search;
 
 /// Returns the name of the event for a message that is not chat.
 pub(super) fn event_name(message: &Message) -> &'static str {

@@ -1,10 +1,9 @@
 //! Encodes the outbox as JSON. The schema calls its messages `lines`.
 
+use warren_model::features;
+
 use super::{Object, content, hex};
-use crate::{
-    base::features,
-    engine::api::{Answer, OutboxMessage, OutboxState},
-};
+use crate::engine::api::{Answer, OutboxMessage, OutboxState};
 
 /// Adds the content and the delivery state of one message in the outbox.
 pub(super) fn line(object: Object, message: &OutboxMessage) -> Object {

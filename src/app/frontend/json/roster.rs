@@ -1,12 +1,11 @@
 //! Encodes the roster of a private room as JSON: its devices, which include leaves, and its open invitations.
 
 use libp2p::PeerId;
+use warren_model::{Role, features, label, roster_name::RosterName};
 
 use super::{Object, hex, value::string};
 use crate::{
     app::frontend::notes,
-    base::features,
-    base::model::{Role, label, roster_name::RosterName},
     engine::api::roster::{
         Device, IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OpenInvitation, OtherRoom,
         OwnersChanged, Removal, RosterAnswer, RosterChange,

@@ -1,17 +1,12 @@
 //! Encodes the answer to `status` as JSON: the node's identity, statistics, memory use, connectivity and
 //! faults.
 
+use warren_base::{accounts, faults::ActiveFault, memory};
+use warren_model::{HistoryExtent, Room, features};
+use warren_net::internal::named_hosts::NamedHost;
+
 use super::{Object, string, uplinks, who_am_i};
-use crate::{
-    base::{
-        accounts,
-        faults::ActiveFault,
-        features, memory,
-        model::{HistoryExtent, Room},
-    },
-    engine::api::{Answer, Diagnosis, MainlineStatus, boards::HoldStatus},
-    net::named_hosts::NamedHost,
-};
+use crate::engine::api::{Answer, Diagnosis, MainlineStatus, boards::HoldStatus};
 
 /// Adds the fields of a status to `ok`, the answer to the command.
 pub(super) fn answer(ok: Object, answer: &Answer) -> Object {

@@ -1,12 +1,11 @@
 //! The JSON of file transfers: reads the details of an upload from a command, and encodes the state of
 //! transfers.
 
+use warren_model::features;
+
 use super::{BadLine, Fields, direction, nicknamed, object::Object, route};
 use crate::{
-    base::{
-        features,
-        files::traits::{FileMetadata, Kind},
-    },
+    base::files::traits::{FileMetadata, Kind},
     engine::api::{Pace, Transfer, UploadDetails},
 };
 

@@ -3,6 +3,7 @@
 //! commands for a fleet of nodes use upgrades.
 
 use tinyjson::JsonValue;
+use warren_model::PeerName;
 
 use super::{
     BadLine, Fields, Reading,
@@ -10,12 +11,9 @@ use super::{
     object::Object,
     value::string,
 };
-use crate::{
-    base::model::PeerName,
-    engine::{
-        limits,
-        settings::{Grantee, Port, Service, naming::Naming},
-    },
+use crate::engine::{
+    limits,
+    settings::{Grantee, Port, Service, naming::Naming},
 };
 
 /// An upgrade request, such as `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.

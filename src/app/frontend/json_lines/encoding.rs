@@ -9,10 +9,11 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use warren_model::features;
+
 use super::push_line;
 use crate::{
     app::frontend::{json, privacy},
-    base::features,
     engine::api::{Event, Handle, Item},
 };
 

@@ -12,6 +12,8 @@ use std::{
 use async_channel::Sender;
 use futures::{FutureExt, future::BoxFuture};
 use smol::future;
+use warren_base::base64;
+use warren_model::features;
 
 use super::{LineSource, QueuedAnswer, Step};
 use crate::{
@@ -20,7 +22,6 @@ use crate::{
         json::{self, Object},
         stdio::Line,
     },
-    base::{base64, features},
     engine::api::{
         Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, SendMode, Upload,
         limits::PART_BYTES,
@@ -187,11 +188,11 @@ fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> S
 #[cfg(test)]
 mod tests {
     use async_channel::Receiver;
+    use warren_model::large::Large;
 
     use super::*;
     use crate::{
         app::frontend::json_lines::{Carrier, Sink, run},
-        base::model::large::Large,
         engine::api::{Event, EventBus, PayloadCommand, Queued, internal::InternalRequest},
     };
 

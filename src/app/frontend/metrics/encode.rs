@@ -14,19 +14,18 @@ use prometheus_client::{
     metrics::MetricType,
     registry::{Registry, Unit},
 };
+use warren_base::{
+    accounts,
+    faults::{ActiveFault, Kind},
+    memory,
+};
+use warren_model::features;
+use warren_net::internal::named_hosts::{HostState, NamedHost};
 
 use super::process::Usage;
-use crate::{
-    base::{
-        accounts,
-        faults::{ActiveFault, Kind},
-        features, memory,
-    },
-    engine::{
-        api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot},
-        relay_services,
-    },
-    net::named_hosts::{HostState, NamedHost},
+use crate::engine::{
+    api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot},
+    relay_services,
 };
 
 /// Encodes all metrics as text.
@@ -204,7 +203,7 @@ impl Collector for MetricSource<Box<Snapshot>> {
             )?;
         }
         if features::HAS_LARGE {
-            let lost = crate::base::metrics::PayloadLoss::totals();
+            let lost = warren_model::metrics::PayloadLoss::totals();
             encoder.counters("lost_large_values", "Large values that this node lacks", ["reason"], lost)?;
         }
         let heap = accounts::totals().map(|(name, bytes)| ([name], bytes as u64));

@@ -6,6 +6,7 @@
 use std::os::fd::OwnedFd;
 
 use libp2p::PeerId;
+use warren_base::timeout::timeout;
 
 use super::{metrics_response, own_metrics};
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
         json, limits,
         stdio::{Lines, Output},
     },
-    base::timeout::timeout,
     engine::{
         api::{Command, Handle, OpenChannel, TunnelCommand},
         settings::Service,

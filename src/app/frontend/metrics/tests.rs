@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::*;
-use crate::{
-    base::{metrics::DialOutcome, model::limits},
-    engine::api::{
-        RoomSnapshot, Stats,
-        snapshot::{Histogram, RoomCounts},
-    },
-    net::named_hosts::{Health, HostError, HostKind},
+use warren_model::{
+    limits,
+    metrics::{Histogram, RoomCounts},
 };
+use warren_net::internal::{
+    named_hosts::{Health, HostError, HostKind},
+    outcomes::DialOutcome,
+};
+
+use super::*;
+use crate::engine::api::{RoomSnapshot, Stats};
 
 /// Samples by name and labels.
 type Samples = BTreeMap<(String, Vec<(String, String)>), f64>;
@@ -173,7 +175,7 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
 
 #[test]
 fn counters_are_encoded() {
-    let reach = crate::base::model::HistoryExtent { queued: 5, ..Default::default() };
+    let reach = warren_model::HistoryExtent { queued: 5, ..Default::default() };
     let mut snapshot = snapshot(&["den", "attic"]);
     snapshot.history_extents = vec![("den".parse().expect("a room"), reach)];
     snapshot.lost = vec![("den".parse().expect("a name"), 9)];

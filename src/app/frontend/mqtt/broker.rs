@@ -24,6 +24,12 @@ use std::{collections::VecDeque, fmt, sync::Arc, task::Poll, time::Duration};
 use libp2p::PeerId;
 
 pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
+use warren_model::{
+    Data, Message,
+    leaf::{self, LeafRoom},
+    series::{Position, Value},
+};
+
 use self::{
     catching_up::LogReading, commits::Commits, publishing::Uploads, system::SystemTopics,
     trimming::MemoryAllowance,
@@ -45,17 +51,10 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{
-        logs,
-        model::{
-            Data, Message,
-            leaf::{self, LeafRoom},
-        },
-    },
+    base::logs,
     engine::{
         api::{Audience, WholeEnvelope},
         limits::PAYLOAD_PIECE_BYTES,
-        rooms::series::{Position, Value},
         settings::MqttUser,
     },
 };

@@ -8,16 +8,17 @@ use std::{
 };
 
 use smol::future;
+use warren_base::{
+    delay::Delay,
+    faults::{FaultList, Kind, faults},
+    on_thread,
+};
+use warren_net::internal::transport::ServerConfig;
 
 use super::{MqttServer, Server};
 use crate::{
-    base::{
-        delay::Delay,
-        faults::{FaultList, Kind, faults},
-        logs, on_thread,
-    },
+    base::logs,
     engine::{limits::NAMED_RETRY_MOST, local_ports::GuardedSocket, settings::mqtt::CertificateFiles},
-    net::transport::ServerConfig,
 };
 
 /// The subject under which the fault is reported.

@@ -4,21 +4,17 @@ pub(crate) mod files;
 
 use std::time::Duration;
 
+use warren_base::protobuf::{Fields, Value, write_bytes};
+use warren_model::{Content, Data, Message, Timestamp, cursor::Cursor, limits::TEXT_BYTES, series::BATCH};
+use warren_net::internal::fuzzing::{parsed, peer};
+
 use super::{
     Uptime,
     broker::{Broker, RoomState},
     connection::Connection,
     packet,
 };
-use crate::{
-    app::frontend::limits,
-    base::{
-        model::{Content, Data, Message, Timestamp, cursor::Cursor, limits::TEXT_BYTES},
-        protobuf::{Fields, Value, write_bytes},
-    },
-    engine::rooms::series::BATCH,
-    net::fuzzing::{parsed, peer},
-};
+use crate::app::frontend::limits;
 
 /// Added to a client, these are the tags of a script.
 const SENT: u64 = 0;

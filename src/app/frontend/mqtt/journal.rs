@@ -15,18 +15,16 @@ use std::{
 };
 
 use libp2p::identity::Keypair;
+use warren_base::{
+    backoff::Backoff,
+    faults::FaultList,
+    random,
+    store::{StateFile, Written},
+};
 
 use self::frames::{FIRST_LINE, Frames};
 use super::{Uptime, broker::Broker, room::RoomLink};
-use crate::{
-    app::frontend::limits,
-    base::{
-        backoff::Backoff,
-        faults::FaultList,
-        files, random,
-        store::{StateFile, Written},
-    },
-};
+use crate::{app::frontend::limits, base::files};
 
 /// Size at which the journal is rewritten. If twice the size of the latest rewrite is more, that applies.
 const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;

@@ -10,14 +10,12 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use warren_base::delay::Delay;
+use warren_model::{Data, Room, large::Large};
 
 use super::Uptime;
 use crate::{
     app::frontend::limits,
-    base::{
-        delay::Delay,
-        model::{Data, Room, large::Large},
-    },
     engine::{
         api::{Command, Handle, LargePayload, Refusal},
         limits::PAYLOAD_PIECE_BYTES,

@@ -14,8 +14,7 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 use socket2::Socket;
-
-use crate::net::transport::{ServerConfig, Unsecured, limits, tcp, websocket};
+use warren_net::internal::transport::{ServerConfig, Unsecured, limits, tcp, websocket};
 
 pub(super) struct Link {
     /// The stream, or `None` after a WebSocket handshake was refused.

@@ -4,11 +4,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+use warren_base::rate_limit::Tally;
+
 use super::Uptime;
-use crate::{
-    app::frontend::limits,
-    base::{logs, rate_limit::Tally},
-};
+use crate::{app::frontend::limits, base::logs};
 
 /// Why a message was lost. The variants are in the order of [`KINDS`], which describes them.
 #[derive(Clone, Copy)]

@@ -13,15 +13,15 @@
 
 use std::sync::Arc;
 
-use super::{Uptime, publication::Publication, session::SeriesPosition};
-use crate::{
-    app::frontend::limits,
-    base::model::{Data, large::reference_in, limits::TEXT_BYTES},
-    engine::{
-        api::LargePayload,
-        rooms::series::{HEADER_BYTES, Position, Value},
-    },
+use warren_model::{
+    Data,
+    large::reference_in,
+    limits::TEXT_BYTES,
+    series::{HEADER_BYTES, Position, Value},
 };
+
+use super::{Uptime, publication::Publication, session::SeriesPosition};
+use crate::{app::frontend::limits, engine::api::LargePayload};
 
 pub(super) struct Outbox {
     /// The position of the first batch. The node has answered for all earlier envelopes.
@@ -99,7 +99,7 @@ impl Outbox {
     /// own.
     pub(super) fn push(&mut self, value: &Value<'_>, is_retained: bool) {
         // The space for records: an envelope's text less the header and the subject of a batch.
-        let max = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
+        let max = TEXT_BYTES - HEADER_BYTES - warren_model::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= max;
         let needs_own_batch = is_retained || reference_in(value.bytes).is_some();
         if needs_own_batch || !self.batches.last().is_some_and(fits) {

@@ -4,8 +4,9 @@
 //! to the MQTT 5 specification.
 
 use mqttbytes_core::primitives::{self, Error};
+use warren_model::limits::SUBJECT_BYTES;
 
-use crate::{app::frontend::limits, base::model::limits::SUBJECT_BYTES};
+use crate::app::frontend::limits;
 
 /// Maximum size of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 const MQTT_FILTERS_BYTES: usize = 64 * 1024;

@@ -3,11 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use warren_model::{large::Large, series::Value};
+
 use super::{
     Uptime, mark,
     packet::{self, MESSAGE_EXPIRY, Properties},
 };
-use crate::{app::frontend::limits, base::model::large::Large, engine::rooms::series::Value};
+use crate::app::frontend::limits;
 
 pub(super) struct Publication {
     pub(super) topic: String,

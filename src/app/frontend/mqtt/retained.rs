@@ -9,6 +9,14 @@ mod shedding;
 
 use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
+use warren_model::{
+    Subject,
+    large::reference_in,
+    leaf,
+    series::HEADER_BYTES,
+    space::{Cost, Space},
+};
+
 use self::shedding::Shed;
 use super::{
     Uptime,
@@ -18,13 +26,10 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::model::{
-        Subject,
-        large::reference_in,
-        leaf,
-        space::{Cost, Space},
+    engine::rooms::history::{
+        limits::EVICTION_DIVISOR,
+        log::capacity::{cost_of_private_value, cost_of_value},
     },
-    engine::rooms::{history::limits::EVICTION_DIVISOR, series::HEADER_BYTES},
 };
 
 /// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
@@ -363,9 +368,9 @@ impl Retained {
         let is_large = shed.is_none() && reference_in(&message.payload).is_some();
         let in_room = if self.is_unpadded {
             let [envelope_bytes, _] = limits::MQTT_RETAINED_EXTRA_BYTES;
-            Cost::of_value(size + envelope_bytes, is_large)
+            cost_of_value(size + envelope_bytes, is_large)
         } else {
-            Cost::of_private_value(size, is_large)
+            cost_of_private_value(size, is_large)
         };
         let kept_payload_bytes = shedding::kept_bytes(message.payload.len() + shed_bytes);
         in_room

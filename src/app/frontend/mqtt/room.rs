@@ -12,6 +12,11 @@ use std::{
 };
 
 use futures::{TryFutureExt, future::BoxFuture};
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::{
+    Content, Room, Timestamp,
+    cursor::{Cursor, Step},
+};
 
 use super::{
     Uptime,
@@ -20,14 +25,7 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{
-        faults::{FaultList, Kind, faults},
-        logs,
-        model::{
-            Content, Room, Timestamp,
-            cursor::{Cursor, Step},
-        },
-    },
+    base::logs,
     embed::{Reply, RoomClient},
     engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, SendMode, Start, log_page::LogPage},
 };

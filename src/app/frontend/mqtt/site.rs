@@ -10,8 +10,9 @@
 //! Sessions, retained messages, wills and the ACL all use the clients' topics, so the clients see one
 //! ordinary broker.
 
+use warren_model::{leaf, series::Value};
+
 use super::packet::{self, Properties};
-use crate::{base::model::leaf, engine::rooms::series::Value};
 
 /// The translation for the leaf with this name.
 #[derive(Clone, Copy)]

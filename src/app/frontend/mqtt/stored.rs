@@ -21,8 +21,14 @@ use std::{
 };
 
 use async_channel::Receiver;
-
 use libp2p::identity::Keypair;
+use warren_base::{
+    errands,
+    faults::FaultList,
+    on_thread,
+    store::{self, StateFile},
+};
+use warren_model::features;
 
 use super::{
     broker::{Broker, HistoryKind},
@@ -31,14 +37,7 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{
-        errands,
-        faults::FaultList,
-        features, files,
-        limits::DISK_SILENCE,
-        logs, on_thread,
-        store::{self, StateFile},
-    },
+    base::{files, limits::DISK_SILENCE, logs},
     engine::{backup, node, rooms::private::sealed, settings::Config},
 };
 

@@ -1,8 +1,10 @@
 //! The subscriptions of one MQTT session, and the matching of topics against their filters. Numbers such as
 //! 4.7.2 are sections of the MQTT 5 specification.
 
+use warren_model::Pattern;
+
 use super::packet::has_wildcard;
-use crate::{app::frontend::limits, base::model::Pattern};
+use crate::app::frontend::limits;
 
 // Subscription options (3.8.3.1).
 pub(super) const QOS: u8 = 0b11;

@@ -8,12 +8,10 @@ mod wills;
 use std::time::Duration;
 
 use proptest::{collection::vec, prelude::*, sample::Index};
+use warren_model::{Content, Message, limits::TEXT_BYTES};
 
 use super::{Broker, Connection, Reason, Uptime, broker::RoomState};
-use crate::{
-    app::frontend::limits,
-    base::model::{Content, Message, limits::TEXT_BYTES},
-};
+use crate::app::frontend::limits;
 
 const RETAIN: u8 = 1;
 const QOS_1: u8 = 2;

@@ -11,6 +11,7 @@ use std::{
 
 use futures::FutureExt;
 use tinyjson::JsonValue;
+use warren_base::{flat::FlatMap, mutex::Mutex};
 
 use super::{Device, Failed, Requests, SMALL_BYTES};
 use crate::{
@@ -18,7 +19,6 @@ use crate::{
         dispatch::exchange::{Greeting, KEEP, KEPT, OFFER},
         search::{self, Wish},
     },
-    base::{flat::FlatMap, mutex::Mutex},
     engine::{
         api::{
             Handle, Refusal,

@@ -8,6 +8,8 @@ use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 use async_channel::Receiver;
 use futures::{StreamExt, stream::FuturesUnordered};
 use smol::future::or;
+use warren_base::{optional::run_if, timeout::timeout};
+use warren_model::features::EXEC;
 
 use super::{
     SMALL_BYTES,
@@ -15,7 +17,6 @@ use super::{
 };
 use crate::{
     app::frontend::jobs::dispatch::exchange::{CLAIM, Greeting, KEEP, KEPT, OFFER, OFFER_TIME},
-    base::{features, timeout::timeout},
     engine::{
         api::Handle,
         requests::{BUSY, GONE, Mode, RequestHead, framed::Framed, parse_response},
@@ -53,7 +54,7 @@ async fn serve(workers: &Workers, Incoming { peer, service, duplex, handle }: In
     let need = Need { service: service.plain(), caller: peer, needs_lane: duplex.socket().is_none() };
     let mut caller = Caller { workers, need, id: peer.to_string(), framed: Framed::over(duplex) };
     let mut worker = if is_pooled {
-        features::run_if(|| features::EXEC.is_built, caller.offer_worker(&handle)).await??
+        run_if(|| EXEC.is_built, caller.offer_worker(&handle)).await??
     } else {
         let may_wait = true;
         workers.reserve(&caller.need, may_wait).await.ok()

@@ -18,10 +18,11 @@ use async_channel::{Receiver, Sender};
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use socket2::Socket;
+use warren_base::{mutex::Mutex, timeout::timeout};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use crate::{
     app::frontend::passing,
-    base::{mutex::Mutex, timeout::timeout},
     engine::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
         boards::failures::Failures,
@@ -29,7 +30,6 @@ use crate::{
         settings::{Grantee, Service, naming::Naming},
         tunnels::limits::TUNNEL_CHANNELS,
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// Maximum number of idle workers of one process that count. It is far more than a machine has cores.

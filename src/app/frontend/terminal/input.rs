@@ -10,6 +10,8 @@ use std::{
 };
 
 use async_channel::Receiver;
+use warren_base::{text_input::NOT_TEXT, timeout::timeout};
+use warren_model::{Collector, Invitation, Room, features, limits::TEXT_BYTES, redaction::hide_secrets};
 
 use super::{
     parse::{ParsedLine, invitation, parse},
@@ -19,12 +21,6 @@ use crate::{
     app::frontend::{
         limits,
         stdio::{Line, Lines},
-    },
-    base::{
-        features,
-        model::{Collector, Invitation, Room, limits::TEXT_BYTES, redaction::hide_secrets},
-        text_input::NOT_TEXT,
-        timeout::timeout,
     },
     engine::api::{Command, Handle, Refusal},
 };

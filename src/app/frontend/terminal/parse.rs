@@ -4,14 +4,12 @@
 
 use std::time::Instant;
 
+use warren_model::{
+    Collector, Content, Invitation, InvitationError, Room, features, is_filler, recovery_code::RecoveryCode,
+};
+
 use crate::{
     app::frontend::commands::{UserCommand, chat},
-    base::{
-        features,
-        model::{
-            Collector, Content, Invitation, InvitationError, Room, is_filler, recovery_code::RecoveryCode,
-        },
-    },
     engine::api::{Command, Refusal},
 };
 
@@ -85,7 +83,7 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
         }))
     };
     let allows_pairing_code = line.starts_with("/pair") || line.starts_with("/msg");
-    let would_leak_pairing_code = || !allows_pairing_code && crate::base::model::code::Code::is_in(line);
+    let would_leak_pairing_code = || !allows_pairing_code && warren_model::code::Code::is_in(line);
     if features::PAIRING.is_built && is_typed && would_leak_pairing_code() {
         return ParsedLine::Bad(HAS_CODE.into());
     }

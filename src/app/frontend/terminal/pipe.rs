@@ -5,13 +5,12 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
+use warren_model::{Content, Invitation, Room, is_filler};
+
 use super::parse::ParsedLine;
 use crate::{
     app::frontend::commands::{UserCommand, chat},
-    base::{
-        model::{Content, Invitation, Room, is_filler},
-        standard_streams::print_error,
-    },
+    base::standard_streams::print_error,
     engine::{api::Command, settings::is_lobby},
 };
 

@@ -3,6 +3,8 @@
 //! The question does not block the chat. A line other than yes or no has its usual effect, and withdraws the
 //! question.
 
+use warren_model::features;
+
 use super::{
     ScreenUpdate,
     parse::{ParsedLine, parse},
@@ -12,7 +14,6 @@ use crate::{
         commands::{AnswerContext, UserCommand},
         mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
-    base::features,
     engine::api::{Command, Handle, typed::MainlineChoice},
 };
 

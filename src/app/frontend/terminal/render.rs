@@ -4,17 +4,14 @@
 use std::sync::atomic::Ordering;
 
 use libp2p::PeerId;
+use warren_model::{Message, Nick, features, label::short};
 
 use super::Style;
 use crate::{
     app::frontend::{
         commands::AnswerContext,
         display, json, limits,
-        text::{self, printable, short},
-    },
-    base::{
-        features,
-        model::{Message, Nick},
+        text::{self, printable},
     },
     engine::api::{Answer, Event, MailEvent, Transfer, TransferState, limits::HISTORY_SHOWN_MOST},
 };
@@ -225,20 +222,17 @@ fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::{Content, Message};
+
     use super::*;
-    use crate::{
-        base::model::{Content, Message},
-        engine::api::{EventBus, Handle},
-    };
+    use crate::engine::api::{EventBus, Handle};
 
     #[test]
     #[cfg(all(feature = "history", feature = "private"))]
     fn a_long_absence_shows_its_corrections_and_the_command_for_the_rest() {
-        use crate::{
-            app::frontend::commands::chat,
-            base::model::links::{Links, MessageRef},
-            engine::api::Command,
-        };
+        use warren_model::{Links, MessageRef};
+
+        use crate::{app::frontend::commands::chat, engine::api::Command};
         let line = |number: u8| Message {
             room: "den".parse().expect("valid"),
             author: Some(PeerId::random()),

@@ -7,13 +7,11 @@
 use std::time::Instant;
 
 use async_channel::Receiver;
+use warren_base::delay::Delay;
+use warren_model::{Content, Room};
 
 use super::{ScreenUpdate, advice, input::Input, pipe::Pipe};
 use crate::{
-    base::{
-        delay::Delay,
-        model::{Content, Room},
-    },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
     engine::api::{Answer, Command, Handle, Refusal, SendMode, limits::SENDS},
 };

@@ -21,6 +21,7 @@ use tungstenite::{
     Error, Message, WebSocket,
     protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
 };
+use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
 
 use crate::{
     app::frontend::{
@@ -28,7 +29,7 @@ use crate::{
         limits,
         stdio::Line,
     },
-    base::{delay::Delay, logs, mutex::Mutex, timeout::timeout},
+    base::logs,
     engine::api::Handle,
 };
 

@@ -9,10 +9,11 @@ use std::{
 };
 
 use subtle::ConstantTimeEq;
+use warren_base::{faults::FaultList, random, store::StateFile, text_input};
 
 use crate::{
     app::frontend::{json::hex, limits},
-    base::{faults::FaultList, logs, random, store::StateFile, text_input},
+    base::logs,
     engine::limits::WEB_TOKEN_FILE_BYTES,
 };
 

@@ -1,9 +1,9 @@
 use std::ops::Range;
 
 use proptest::prelude::*;
+use warren_base::testing::effort;
 
 use super::*;
-use crate::tests::effort;
 
 const PLACE: &[u8] = b"+48.1371+011.5754/";
 

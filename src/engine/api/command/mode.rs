@@ -1,7 +1,8 @@
 //! Options for sending messages, which a frontend attaches to a command as [`Command::InMode`].
 
+use warren_model::MessageRef;
+
 use super::Command;
-use crate::base::model::links::MessageRef;
 
 /// How a client wants the messages of one command to be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

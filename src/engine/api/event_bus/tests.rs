@@ -1,5 +1,7 @@
+use warren_model::limits::TEXT_BYTES;
+
 use super::*;
-use crate::{base::model::limits::TEXT_BYTES, engine::api::limits};
+use crate::engine::api::limits;
 
 fn trouble(text: &str) -> Event {
     Event::Problem(text.into())

@@ -4,20 +4,19 @@
 
 use std::sync::Arc;
 
+use warren_model::{
+    Room, Timestamp,
+    batch::{Batch, Origin},
+    cursor::{Author, Position, author_of},
+};
+
 use super::Feed;
-use crate::{
-    base::model::{
-        Room, Timestamp,
-        batch::{Batch, Origin},
-        cursor::{Author, Position, author_of},
-    },
-    engine::api::{
-        delivery::Delivery,
-        overtaking::{HeldMessages, Readable, Standpoint},
-        queue::Queue,
-        start_point::MessageInfo,
-        unpacking::event_of,
-    },
+use crate::engine::api::{
+    delivery::Delivery,
+    overtaking::{HeldMessages, Readable, Standpoint},
+    queue::Queue,
+    start_point::MessageInfo,
+    unpacking::event_of,
 };
 
 impl Queue {

@@ -5,16 +5,15 @@
 
 use std::ops::Range;
 
+use warren_model::{
+    batch::Batch,
+    cursor::{Position, SourceRange},
+};
+
 use super::Feed;
-use crate::{
-    base::model::{
-        batch::Batch,
-        cursor::{Position, SourceRange},
-    },
-    engine::api::{
-        delivery::Delivery,
-        superseded::{MayPrecede, Overtaking},
-    },
+use crate::engine::api::{
+    delivery::Delivery,
+    superseded::{MayPrecede, Overtaking},
 };
 
 impl Feed {

@@ -13,10 +13,16 @@ use std::{
 
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream};
+use warren_base::{rate_limit::Rate, timeout::timeout};
+use warren_model::envelope::Envelope;
+use warren_net::internal::{
+    protocols::{Caller, frame},
+    shares::Origin,
+};
 
 use super::{Effect, Exchange, Mail, Outcome, admit};
 use crate::{
-    base::{logs, rate_limit::Rate, timeout::timeout},
+    base::logs,
     engine::{
         api::{MailEvent, MailState},
         direct::{
@@ -25,11 +31,7 @@ use crate::{
             wire::{self, Request, Verdict},
         },
         directory::Directory,
-        rooms::{envelope::Envelope, private::sealed},
-    },
-    net::{
-        protocols::{Caller, frame},
-        shares::Origin,
+        rooms::private::sealed,
     },
 };
 

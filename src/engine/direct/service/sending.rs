@@ -8,25 +8,24 @@ use std::{io, time::Instant};
 
 use futures::AsyncReadExt;
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{rate_limit::Rate, timeout::io_timeout};
+use warren_model::MessageId;
+use warren_net::internal::{
+    connections::address_book::Source,
+    protocols::{Lease, frame},
+};
 
 use super::{Mail, Outcome, admit};
-use crate::{
-    base::{model::MessageId, rate_limit::Rate, timeout::io_timeout},
-    engine::{
-        api::MailState,
-        direct::{
-            limits,
-            route::MailRoute,
-            store::StoredMessage,
-            wire::{Card, Request, Verdict},
-        },
-        directory::{Directory, Seen},
-        peering::Connections,
+use crate::engine::{
+    api::MailState,
+    direct::{
+        limits,
+        route::MailRoute,
+        store::StoredMessage,
+        wire::{Card, Request, Verdict},
     },
-    net::{
-        connections::address_book::Source,
-        protocols::{Lease, frame},
-    },
+    directory::{Directory, Seen},
+    peering::Connections,
 };
 
 /// The rate limit for typing notifications to one peer.

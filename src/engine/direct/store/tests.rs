@@ -1,10 +1,8 @@
 use libp2p::identity::Keypair;
+use warren_model::{Timestamp, limits::TEXT_BYTES};
 
 use super::*;
-use crate::{
-    base::model::{Timestamp, limits::TEXT_BYTES},
-    engine::direct::wire,
-};
+use crate::engine::direct::wire;
 
 fn store() -> Store {
     Store { local: PeerId::random(), messages: Vec::new() }

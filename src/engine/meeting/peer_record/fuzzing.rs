@@ -5,16 +5,14 @@ use std::sync::LazyLock;
 use libp2p::identity::Keypair;
 use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
+use warren_base::protobuf::write_varint;
+use warren_model::limits::PRESENCE_ADDRESSES;
+use warren_net::internal::{
+    fuzzing::{key, parsed},
+    nat::hole_punch::udp::Nat,
+};
 
 use super::{PeerRecord, Wire, bytes_to_sign, derivation};
-use crate::{
-    base::protobuf::write_varint,
-    engine::limits,
-    net::{
-        fuzzing::{key, parsed},
-        nat::hole_punch::udp::Nat,
-    },
-};
 
 const SECRET: &[u8; 32] = &[1; 32];
 const SLOT: &[u8; 32] = &[2; 32];
@@ -36,7 +34,7 @@ pub(crate) fn card(input: &[u8]) -> bool {
         plaintext.extend(part);
     }
     let Some(card) = PeerRecord::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
-    assert!(card.address_info.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires_at));
+    assert!(card.address_info.addrs.len() <= PRESENCE_ADDRESSES && !card.is_fresh(card.expires_at));
     assert!(card.address_info.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
     // Only addresses are left out of one that is too long.
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {

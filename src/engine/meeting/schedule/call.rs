@@ -21,14 +21,13 @@
 
 use std::time::{Duration, Instant};
 
+use warren_base::backoff::Backoff;
+use warren_net::internal::nat::hole_punch::{Stage, udp::Nat};
+
 use super::{MeetingTarget, Time, Want};
-use crate::{
-    base::backoff::Backoff,
-    engine::meeting::{
-        Obstacle, limits,
-        peer_record::{AddressInfo, PeerRecord, Purpose},
-    },
-    net::nat::hole_punch::{Stage, udp::Nat},
+use crate::engine::meeting::{
+    Obstacle, limits,
+    peer_record::{AddressInfo, PeerRecord, Purpose},
 };
 
 /// Pause before a call is first repeated, since another caller may have overwritten it. The pause doubles.

@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
+use warren_base::keys::public_ed25519;
+use warren_net::internal::nat::hole_punch::udp::Nat;
+
 use super::*;
-use crate::{base::identity::public_ed25519, net::nat::hole_punch::udp::Nat};
 
 const TICK: Duration = Duration::from_millis(250);
 const NOON: u32 = 20_000 * SECONDS_PER_DAY + SECONDS_PER_DAY / 2;

@@ -10,9 +10,11 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatSet;
+use warren_model::{Room, features};
 
 use super::{Contacts, Context};
-use crate::base::{features, flat::FlatSet, logs, model::Room};
+use crate::base::logs;
 
 /// How long a restored node waits for informants, from the first connection of a doubted member on. That is enough to
 /// find those that are online, also in the mainline DHT. Then the doubts end, since a doubted device may be the owner's

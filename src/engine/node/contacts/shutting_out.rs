@@ -9,10 +9,13 @@
 use std::time::Instant;
 
 use libp2p::{PeerId, StreamProtocol};
+use warren_base::{faults::FaultList, store::StateFile};
+use warren_model::{Timestamp, features};
+use warren_net::internal::protocols::streams::Restriction;
 
 use super::{Contacts, Context, combine_permissions};
 use crate::{
-    base::{faults::FaultList, features, logs, model::Timestamp, store::StateFile},
+    base::logs,
     engine::{
         api::HAS_REMOVAL,
         node::old_peers::is_for_connecting,
@@ -20,7 +23,6 @@ use crate::{
         room_members::RoomMembers,
         settings::{Config, Kept},
     },
-    net::protocols::streams::Restriction,
 };
 
 /// The removed devices, and the files that store them.

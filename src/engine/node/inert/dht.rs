@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, Swarm};
+use warren_model::{Room, metrics::Metrics};
+use warren_net::internal::{
+    connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks,
+};
 
 use super::behaviour::Behaviour;
-use crate::{
-    base::{metrics::Metrics, model::Room},
-    engine::{peering::Connections, room_members::RoomMembers, settings::Config},
-    net::{connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks},
-};
+use crate::engine::{peering::Connections, room_members::RoomMembers, settings::Config};
 
 pub(super) struct Dht;
 

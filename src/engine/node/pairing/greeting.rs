@@ -4,13 +4,11 @@
 //! room, and [`RECEIPT`]. The second and third may be empty.
 
 use libp2p::PeerId;
+use warren_model::{Invitation, Nick, roster_name::RosterName};
 
-use crate::{
-    base::model::{Invitation, Nick, roster_name::RosterName},
-    engine::{
-        node::{limits, nick_of},
-        settings::contacts::Permission,
-    },
+use crate::engine::{
+    node::{limits, nick_of},
+    settings::contacts::Permission,
 };
 
 /// The word by which a sender announces that it acknowledges the host's verdict. A host of the previous
@@ -79,14 +77,13 @@ impl<'a> Greeting<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
-        base::{
-            features,
-            model::{Role, Secret},
-        },
-        tests::{nick, peer, room},
+    use warren_base::testing::peer;
+    use warren_model::{
+        Role, Secret, features,
+        testing::{nick, room},
     };
+
+    use super::*;
 
     #[test]
     fn a_greeting_carries_the_name_and_the_permissions() {

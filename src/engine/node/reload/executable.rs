@@ -8,11 +8,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::features;
+
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        features, files,
-    },
+    base::files,
     engine::settings::{Config, source::REPLACED_PROGRAM_FAULT},
 };
 

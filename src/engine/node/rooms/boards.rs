@@ -4,33 +4,26 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{PeerName, Role, Room, features, label};
 
 use super::{
     RoomServices,
     remote::{self, ExecHolders},
 };
-use crate::{
-    base::{
-        features,
-        flat::FlatMap,
-        model::{PeerName, Role, Room, label},
+use crate::engine::{
+    api::{
+        Answer, Command, Refusal,
+        boards::{Announced, BoardCommand, Candidate, Candidates, Exclusion, HoldStatus, Presence, Scope},
+        devices::{DeviceRole, DeviceStatus},
+        internal::BoardRequest,
+        reply_when_stored,
     },
-    engine::{
-        api::{
-            Answer, Command, Refusal,
-            boards::{
-                Announced, BoardCommand, Candidate, Candidates, Exclusion, HoldStatus, Presence, Scope,
-            },
-            devices::{DeviceRole, DeviceStatus},
-            internal::BoardRequest,
-            reply_when_stored,
-        },
-        boards::Boards,
-        node::{client::Client, parts::Parts},
-        rooms::limits::PRESENCE_INTERVAL,
-        settings::{Config, Grantee},
-        tunnels::Tunnels,
-    },
+    boards::Boards,
+    node::{client::Client, parts::Parts},
+    rooms::limits::PRESENCE_INTERVAL,
+    settings::{Config, Grantee},
+    tunnels::Tunnels,
 };
 
 /// How long after its start a member may still be unknown to the others. Each of them answers its first

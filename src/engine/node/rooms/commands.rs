@@ -2,26 +2,22 @@
 
 use std::time::Instant;
 
+use warren_base::accounts::Account;
+use warren_model::{Content, Room, features};
+
 use super::{RoomServices, mesh, payloads::Publication};
-use crate::{
-    base::{
-        accounts::Account,
-        features,
-        model::{Content, Room},
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Earlier, FileCommand, MailCommand, Paging, PayloadCommand, Refusal, SendMode,
+        Start, Visit, filter::SubjectFilter, internal::InternalRequest, revising::ReviseRequest,
+        transfers::UploadDetails,
     },
-    engine::{
-        api::{
-            Answer, AnswerSender, Earlier, FileCommand, MailCommand, Paging, PayloadCommand, Refusal,
-            SendMode, Start, Visit, filter::SubjectFilter, internal::InternalRequest,
-            revising::ReviseRequest, transfers::UploadDetails,
-        },
-        directory::Directory,
-        node::{
-            client::{Client, require},
-            parts::Parts,
-        },
-        rooms::{Intent, limits},
+    directory::Directory,
+    node::{
+        client::{Client, require},
+        parts::Parts,
     },
+    rooms::{Intent, limits},
 };
 
 impl RoomServices {

@@ -2,16 +2,13 @@
 //!
 //! The node does the joining and leaving itself, in `membership.rs` and `reload.rs`.
 
-use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        model::{Room, limits},
-    },
-    engine::{
-        api::Refusal,
-        rooms::{Intent, Rooms},
-        settings::{Config, is_lobby},
-    },
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::{Room, limits};
+
+use crate::engine::{
+    api::Refusal,
+    rooms::{Intent, Rooms},
+    settings::{Config, is_lobby},
 };
 
 /// The rooms that a reload leaves and joins. Rooms that a frontend joined or left are not affected.
@@ -106,11 +103,10 @@ pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Ro
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::room;
+
     use super::*;
-    use crate::{
-        engine::node::tests::{config, rooms},
-        tests::room,
-    };
+    use crate::engine::node::tests::{config, rooms};
 
     fn config_with_rooms(names: &[&str]) -> Config {
         Config { rooms: names.iter().map(|name| room(name)).collect(), ..config() }

@@ -1,22 +1,17 @@
 //! Answers the questions of the contacts, and applies their permissions to the transfers of files.
 
 use libp2p::PeerId;
+use warren_model::{PeerName, Room, Timestamp, features};
 
 use super::{RoomServices, settings};
-use crate::{
-    base::{
-        features,
-        model::{PeerName, Room, Timestamp},
-    },
-    engine::{
-        api::{Holder, Refusal},
-        contacts::Paired,
-        directory::leaves::LeafList,
-        node::contact_hooks::ContactHooks,
-        removed::RemovedDevices,
-        room_members::RoomMembers,
-        settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
-    },
+use crate::engine::{
+    api::{Holder, Refusal},
+    contacts::Paired,
+    directory::leaves::LeafList,
+    node::contact_hooks::ContactHooks,
+    removed::RemovedDevices,
+    room_members::RoomMembers,
+    settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
 };
 
 impl ContactHooks for RoomServices {

@@ -6,29 +6,24 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_base::faults::FaultList;
+use warren_model::{
+    Nick, Role, Room, Subject, features, label,
+    leaf::{self, LeafRoom},
+};
+use warren_net::internal::connections::table::ConnectionTable;
 
 use super::leaf_links::LeafLinks;
-use crate::{
-    base::{
-        faults::FaultList,
-        features,
-        model::{
-            Nick, Role, Room, Subject, label,
-            leaf::{self, LeafRoom},
-        },
+use crate::engine::{
+    api::{
+        Refusal, RoomLinks,
+        boards::Announced,
+        devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
+        roster::{Device, Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
     },
-    engine::{
-        api::{
-            Refusal, RoomLinks,
-            boards::Announced,
-            devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
-            roster::{Device, Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
-        },
-        directory::leaves::{LeafEntry, LeafList},
-        rooms::{Rooms, members::Members},
-        settings::Grantee,
-    },
-    net::connections::table::ConnectionTable,
+    directory::leaves::{LeafEntry, LeafList},
+    rooms::{Rooms, members::Members},
+    settings::Grantee,
 };
 
 /// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent`
@@ -463,16 +458,15 @@ fn limit_faults(devices: &mut [DeviceStatus]) {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::{nick, room};
+
     use super::*;
-    use crate::{
-        engine::{
-            node::{
-                Node,
-                tests::{config, node},
-            },
-            settings::Config,
+    use crate::engine::{
+        node::{
+            Node,
+            tests::{config, node},
         },
-        tests::{nick, room},
+        settings::Config,
     };
 
     fn leaf(state: LeafState, last_seen: u32) -> LeafDevice {

@@ -5,28 +5,24 @@ use std::{pin::pin, time::Instant};
 use futures::FutureExt;
 use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
+use warren_base::{accounts::Account, optional::Optional};
+use warren_gossip::internal as gossip;
+use warren_model::features;
+use warren_net::internal::{
+    connections::table::AGENT, introduction::Introduction, protocols::StreamEvent, resolved::Resolution,
+};
 
 use super::{RoomServices, mesh, mesh_mut, relay_roles};
-use crate::{
-    base::{
-        accounts::Account,
-        features::{self, Optional},
-    },
-    engine::{
-        blobs,
-        direct::{self, Mail},
-        directory::Directory,
-        leaves,
-        node::{Api, parts::Parts},
-        pulse::{Pulse, PulseResult},
-        room_members::RoomEvent,
-        rooms,
-        transfers::{self, Transfers},
-    },
-    net::{
-        connections::table::AGENT, gossip, introduction::Introduction, protocols::StreamEvent,
-        resolved::Resolution,
-    },
+use crate::engine::{
+    blobs,
+    direct::{self, Mail},
+    directory::Directory,
+    leaves,
+    node::{Api, parts::Parts},
+    pulse::{Pulse, PulseResult},
+    room_members::RoomEvent,
+    rooms,
+    transfers::{self, Transfers},
 };
 
 /// An event that [`RoomServices::next`] returns and [`RoomServices::on_event`] handles.

@@ -9,35 +9,32 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
+use warren_base::{
+    faults::{Kind, faults},
+    random,
+    store::Written,
+};
+use warren_model::{
+    Invitation, Nick, PeerName, Role, Room, Secret, features, invitation::terms::Terms, leaf, limits,
+    roster_name::RosterName,
+};
+use warren_net::internal::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of};
 
 use super::RoomServices;
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        model::{
-            Invitation, Nick, PeerName, Role, Room, Secret, invitation::terms::Terms, leaf, limits,
-            roster_name::RosterName,
+use crate::engine::{
+    api::{
+        Answer, Refusal, after_writes, reply,
+        roster::{
+            IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
+            RosterCommand, if_private,
         },
-        random,
-        store::Written,
     },
-    engine::{
-        api::{
-            Answer, Refusal, after_writes, reply,
-            roster::{
-                IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
-                RosterCommand, if_private,
-            },
-        },
-        directory::{Directory, leaves::FoundLeaf},
-        leaves::{Approval, Leaves, Renaming, hub_of},
-        node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
-        rooms::{Rooms, private::invitation_id},
-        settings::{Config, Grantee},
-        tunnels::limits::FLEET_NODES,
-    },
-    net::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
+    directory::{Directory, leaves::FoundLeaf},
+    leaves::{Approval, Leaves, Renaming, hub_of},
+    node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
+    rooms::{Rooms, private::invitation_id},
+    settings::{Config, Grantee},
+    tunnels::limits::FLEET_NODES,
 };
 
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);

@@ -6,29 +6,25 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair};
+use warren_base::optional::Optional;
+use warren_model::{Invitation, Nick, features};
+use warren_net::internal::{
+    connections::{
+        address_book::{Book, Source},
+        table::ConnectionTable,
+    },
+    protocols::Streams,
+    scope::Networks,
+};
 
 use super::{link_reports::LinkReports, seclusion::Seclusion};
-use crate::{
-    base::{
-        features::{self, Optional},
-        model::{Invitation, Nick},
-    },
-    engine::{
-        api::{EventBus, Handle, advice::NOTHING_TO_DO},
-        directory::leaves::{LeafEntry, LeafList},
-        leaves::{Event, Leaves},
-        node::behaviour::Behaviour,
-        rooms::Rooms,
-        settings::Kept,
-    },
-    net::{
-        connections::{
-            address_book::{Book, Source},
-            table::ConnectionTable,
-        },
-        protocols::Streams,
-        scope::Networks,
-    },
+use crate::engine::{
+    api::{EventBus, Handle, advice::NOTHING_TO_DO},
+    directory::leaves::{LeafEntry, LeafList},
+    leaves::{Event, Leaves},
+    node::behaviour::Behaviour,
+    rooms::Rooms,
+    settings::Kept,
 };
 
 /// The links between this node and its leaves or its hub, with the state that follows from them.
@@ -198,12 +194,12 @@ impl LeafList for LeafLinks {
 mod tests {
     use std::sync::Arc;
 
+    use warren_base::testing::addr;
+    use warren_model::testing::room;
+    use warren_net::internal::protocols::streams;
+
     use super::*;
-    use crate::{
-        engine::node::tests::rooms,
-        net::protocols::streams,
-        tests::{addr, room},
-    };
+    use crate::engine::node::tests::rooms;
 
     fn links() -> LeafLinks {
         let streams = Streams::new(streams::Behaviour::default().control(), Arc::default());

@@ -9,19 +9,18 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_model::{
+    Invitation, Nick, PeerName, Role, Room, Secret, features, invitation::terms::Terms, limits,
+    roster_name::RosterName,
+};
+use warren_net::internal::scope::{is_circuit, peer_of};
 
 use super::{
     RoomServices,
     configured_rooms::{RoomChanges, empty_file_complaint, report_doubt, without_forbidden},
 };
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            Invitation, Nick, PeerName, Role, Room, Secret, invitation::terms::Terms, limits,
-            roster_name::RosterName,
-        },
-    },
+    base::logs,
     engine::{
         api::{
             Answer, Event, Refusal, reply, reply_when_stored,
@@ -38,7 +37,6 @@ use crate::{
         rooms::{Context, Intent, Rooms, private::invitation_id},
         settings::{Config, is_lobby},
     },
-    net::scope::{is_circuit, peer_of},
 };
 
 /// Returns the hint for the error that a configured room cannot be joined. Only the room of the MQTT server
@@ -722,11 +720,10 @@ pub(super) fn describe_invitation(invitation: &Invitation, terms: Terms) -> Opti
 #[cfg(all(feature = "history", feature = "mainline"))]
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::room;
+
     use super::*;
-    use crate::{
-        engine::node::tests::{config, node},
-        tests::room,
-    };
+    use crate::engine::node::tests::{config, node};
 
     #[test]
     fn the_own_mark_asks_for_nothing() {

@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::configured_rooms::empty_file_complaint;
-use crate::{
-    base::{features::METRICS, metrics::DialOutcome},
-    engine::{api::Refusal, rooms::Rooms, settings::Config},
-    net::{
-        connections::bootstrap::BootstrapPeers,
-        named_hosts::{HostState, NamedHost},
-    },
+use warren_model::features::METRICS;
+use warren_net::internal::{
+    connections::bootstrap::BootstrapPeers,
+    named_hosts::{HostState, NamedHost},
+    outcomes::DialOutcome,
 };
+
+use super::configured_rooms::empty_file_complaint;
+use crate::engine::{api::Refusal, rooms::Rooms, settings::Config};
 
 /// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
 /// caches a missing name for 5 s.
@@ -85,11 +85,11 @@ impl Readiness {
 #[cfg(feature = "metrics")]
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::addr;
+    use warren_model::testing::room;
+
     use super::*;
-    use crate::{
-        engine::node::tests::{config, node, rooms},
-        tests::{addr, room},
-    };
+    use crate::engine::node::tests::{config, node, rooms};
 
     #[test]
     fn a_node_waits_for_its_bootstrap_peer_unless_it_has_been_ready() {

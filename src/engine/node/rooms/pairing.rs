@@ -1,18 +1,16 @@
 //! The part of a pairing by which one end invites the other to a private room.
 
 use libp2p::PeerId;
+use warren_base::store::Written;
+use warren_model::{
+    Invitation, Role, Room,
+    invitation::terms::{InvitationId, Terms},
+    roster_name::RosterName,
+};
 
 use super::{RoomServices, membership::describe_invitation};
 use crate::{
-    base::{
-        logs,
-        model::{
-            Invitation, Role, Room,
-            invitation::terms::{InvitationId, Terms},
-            roster_name::RosterName,
-        },
-        store::Written,
-    },
+    base::logs,
     engine::{
         api::{Answer, Command, Refusal},
         node::{client::Client, parts::Parts},

@@ -1,13 +1,11 @@
 //! Decides what a node relays for a peer, if it relays only for its members and contacts.
 
 use libp2p::{PeerId, Swarm};
+use warren_net::internal::relay::server::Role;
 
-use crate::{
-    engine::{
-        node::{behaviour::Behaviour, relaying::RELAYS_FOR_MEMBERS},
-        rooms::Rooms,
-    },
-    net::relay::server::Role,
+use crate::engine::{
+    node::{behaviour::Behaviour, relaying::RELAYS_FOR_MEMBERS},
+    rooms::Rooms,
 };
 
 /// Starts or stops relaying for a connected peer, according to its current relation to this node.

@@ -2,17 +2,13 @@
 //!
 //! Neither an operator nor the web page has the permissions that the node's user has on its machine.
 
+use warren_model::{Role, Room, features};
+
 use super::RoomServices;
-use crate::{
-    base::{
-        features,
-        model::{Role, Room},
-    },
-    engine::{
-        api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
-        node::{client::Origin, parts::Parts},
-        settings::{Grantee, contacts::Permission},
-    },
+use crate::engine::{
+    api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
+    node::{client::Origin, parts::Parts},
+    settings::{Grantee, contacts::Permission},
 };
 
 const GRANTS_EXEC: &str =
@@ -124,8 +120,9 @@ pub(super) fn exec_refusal(
 
 #[cfg(test)]
 mod tests {
+    use warren_model::testing::nick;
+
     use super::*;
-    use crate::tests::nick;
 
     #[test]
     fn a_page_cannot_rename_a_contact_if_a_name_has_the_permission_to_run_jobs() {

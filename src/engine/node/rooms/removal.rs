@@ -2,26 +2,21 @@
 //! room, and `fleet.rs` a leaf. This module also says who can remove a device from a room of other owners.
 
 use libp2p::PeerId;
+use warren_base::{
+    faults::{Kind, faults},
+    store::Written,
+};
+use warren_model::{PeerName, Role, Room, features};
 
 use super::RoomServices;
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        model::{PeerName, Role, Room},
-        store::Written,
+use crate::engine::{
+    api::{
+        Refusal,
+        roster::{Device, LeafState, OtherRoom, Removal, RemoveOptions, Roster, RosterAnswer, RosterChange},
     },
-    engine::{
-        api::{
-            Refusal,
-            roster::{
-                Device, LeafState, OtherRoom, Removal, RemoveOptions, Roster, RosterAnswer, RosterChange,
-            },
-        },
-        directory::{Directory, leaves::FoundLeaf},
-        node::{client::Origin, parts::Parts},
-        settings::Grantee,
-    },
+    directory::{Directory, leaves::FoundLeaf},
+    node::{client::Origin, parts::Parts},
+    settings::Grantee,
 };
 
 /// Maximum number of memberships of removed devices that the fault names, so that it stays readable.

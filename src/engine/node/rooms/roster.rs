@@ -7,34 +7,31 @@
 //! Each device in a roster has a name such as `ada/phone`, whose first part is the person.
 
 use libp2p::PeerId;
+use warren_model::{
+    PeerName, Role, Room, features, invitation::terms::InvitationId, recovery_code::RecoveryCode,
+};
 
 use super::{RoomServices, devices::sort_by_name};
-use crate::{
-    base::{
-        features,
-        model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
-    },
-    engine::{
-        api::{
-            Answer, Refusal,
-            devices::DeviceStatus,
-            reply,
-            roster::{
-                CodeRequest, Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects,
-                RemoveOptions, Roster, RosterAnswer, RosterChange, RosterCommand, if_private,
-            },
+use crate::engine::{
+    api::{
+        Answer, Refusal,
+        devices::DeviceStatus,
+        reply,
+        roster::{
+            CodeRequest, Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions,
+            Roster, RosterAnswer, RosterChange, RosterCommand, if_private,
         },
-        directory::{Directory, single_device},
-        node::{
-            client::{Client, Origin, require},
-            contacts::Contacts,
-            paired_rooms::Reply,
-            parts::Parts,
-            removal::no_leaf,
-        },
-        rooms::Rooms,
-        settings::Grantee,
     },
+    directory::{Directory, single_device},
+    node::{
+        client::{Client, Origin, require},
+        contacts::Contacts,
+        paired_rooms::Reply,
+        parts::Parts,
+        removal::no_leaf,
+    },
+    rooms::Rooms,
+    settings::Grantee,
 };
 
 impl RoomServices {

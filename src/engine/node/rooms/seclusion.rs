@@ -4,8 +4,8 @@
 //! hub, it does not need the other bootstrap peers either.
 
 use libp2p::Multiaddr;
-
-use crate::{base::features, net::scope::peer_of};
+use warren_model::features;
+use warren_net::internal::scope::peer_of;
 
 /// How far a leaf has withdrawn from other peers. The default is that of a node that is no leaf.
 #[derive(Default)]
@@ -68,8 +68,9 @@ impl Seclusion {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::{addr, peer};
+
     use super::*;
-    use crate::tests::{addr, peer};
 
     fn at(peer_number: usize, port: u16) -> Multiaddr {
         addr(&format!("/ip4/192.0.2.1/tcp/{port}/p2p/{}", peer(peer_number)))

@@ -1,24 +1,19 @@
 //! Predicts what a command about rooms or leaves takes away from a peer, for the guard of a client's session.
 
 use libp2p::PeerId;
+use warren_model::{
+    PeerName, Room, features,
+    invitation::{secret::RoomId, terms::InvitationId},
+};
 
 use super::{RoomServices, roster::private_room};
-use crate::{
-    base::{
-        features,
-        model::{
-            PeerName, Room,
-            invitation::{secret::RoomId, terms::InvitationId},
-        },
+use crate::engine::{
+    api::{
+        Command,
+        roster::{LeafState, RosterCommand},
     },
-    engine::{
-        api::{
-            Command,
-            roster::{LeafState, RosterCommand},
-        },
-        leaves::hub_of,
-        node::{parts::Parts, session::Loss},
-    },
+    leaves::hub_of,
+    node::{parts::Parts, session::Loss},
 };
 
 impl RoomServices {

@@ -1,13 +1,12 @@
 //! Extracts the settings of the rooms and of direct messages from the node's [`Config`].
 
-use crate::{
-    base::features,
-    engine::{
-        direct::MailSettings,
-        node::settings::disk,
-        rooms,
-        settings::{Config, IdentitySource},
-    },
+use warren_model::features;
+
+use crate::engine::{
+    direct::MailSettings,
+    node::settings::disk,
+    rooms,
+    settings::{Config, IdentitySource},
 };
 
 /// Returns the settings for direct messages.

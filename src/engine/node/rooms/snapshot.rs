@@ -3,19 +3,17 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
+use warren_model::Room;
+use warren_net::internal::{connections::table::ConnectionTable, nat::report::Reachability, scope};
 
 use super::{RoomServices, devices::DeviceView, mesh};
-use crate::{
-    base::model::Room,
-    engine::{
-        api::{
-            By, MonitoredDevice, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
-            roster::{LeafState, RosterAnswer, RosterChange},
-        },
-        node::{Node, meeting},
-        settings::Grantee,
+use crate::engine::{
+    api::{
+        By, MonitoredDevice, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
+        roster::{LeafState, RosterAnswer, RosterChange},
     },
-    net::{connections::table::ConnectionTable, nat::report::Reachability, scope},
+    node::{Node, meeting},
+    settings::Grantee,
 };
 
 /// Answers a frontend that asks for a snapshot.

@@ -1,16 +1,12 @@
 //! Collects what `warren status` shows of the rooms and the leaves.
 
+use warren_model::{HistoryExtent, Room, features};
+
 use super::{RoomServices, devices::advice_on_leaves};
-use crate::{
-    base::{
-        features,
-        model::{HistoryExtent, Room},
-    },
-    engine::{
-        api::Neglected,
-        node::{diagnosis::RoomFindings, parts::Parts},
-        rooms::Rooms,
-    },
+use crate::engine::{
+    api::Neglected,
+    node::{diagnosis::RoomFindings, parts::Parts},
+    rooms::Rooms,
 };
 
 impl RoomServices {

@@ -6,9 +6,9 @@ use std::{
 };
 
 use futures::{future::join, io::Cursor};
+use warren_base::testing::{Loop, duplex, peers};
 
 use super::*;
-use crate::tests::{Loop, duplex, peers};
 
 /// A stream that keeps what was read from it.
 struct Recorded<S>(S, Vec<u8>);

@@ -8,12 +8,11 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::Timestamp;
+use warren_net::internal::{relay::limits::CONNECTIONS, scope::Prefix};
 
-use crate::{
-    base::{flat::FlatMap, model::Timestamp},
-    engine::rooms::limits,
-    net::{relay::limits::CONNECTIONS, scope::Prefix},
-};
+use crate::engine::rooms::limits;
 
 /// The latest time that each neighbour has sent.
 #[derive(Default)]

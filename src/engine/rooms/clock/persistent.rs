@@ -11,21 +11,21 @@ use std::{
 
 use libp2p::PeerId;
 use smol::future;
+use warren_base::{store::StateFile, timeout::timeout};
+use warren_model::{
+    Timestamp,
+    clocks::ntp::{MARKER_FILES, Ntp},
+    envelope::Header,
+    limits::{CLOCK_AHEAD, CLOCK_FOLLOWED},
+};
 
 use super::{
     Clock,
     reserve::{Bound, Renewal, encode, load},
 };
 use crate::{
-    base::{
-        clocks::ntp::{MARKER_FILES, Ntp},
-        limits::DISK_PATIENCE,
-        logs,
-        model::Timestamp,
-        store::StateFile,
-        timeout::timeout,
-    },
-    engine::rooms::{Settings, envelope::Header, limits},
+    base::{limits::DISK_PATIENCE, logs},
+    engine::rooms::Settings,
 };
 
 /// How long the first announcement after a power cut waits to learn the time from a neighbour's announcement,
@@ -99,7 +99,7 @@ impl PersistentClock {
         let mut clock = Clock::new(bound, wall, now);
         let time = Timestamp::from_wall(wall);
         if !time.is_plausible() || clock.latest != time {
-            let is_near = time.is_plausible() && clock.latest.is_near(time, limits::CLOCK_FOLLOWED);
+            let is_near = time.is_plausible() && clock.latest.is_near(time, CLOCK_FOLLOWED);
             let max_offset = if is_near { MAX_NEAR_START_OFFSET } else { MAX_START_OFFSET };
             let offset = random % Timestamp::default().ahead(max_offset).bits();
             clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
@@ -160,7 +160,7 @@ impl PersistentClock {
         let (wall, now) = self.clocks();
         let before = self.clock.latest;
         let time = self.clock.tick(wall, now);
-        if time.ahead(limits::CLOCK_AHEAD) < before {
+        if time.ahead(CLOCK_AHEAD) < before {
             logs::warn!("the message clock is set back: it was days ahead of the time, which is known now");
         }
         self.persist_bound();
@@ -191,7 +191,7 @@ impl PersistentClock {
         let ahead_ms = time.ms().saturating_sub(shown.ms());
         // A lead of up to `CLOCK_FOLLOWED` is stated as 0. It may come from following the faster clock of a
         // message that this one answers, and subtracting it would show the reply before that message.
-        let is_far = ahead_ms > limits::CLOCK_FOLLOWED.as_millis() as u64;
+        let is_far = ahead_ms > CLOCK_FOLLOWED.as_millis() as u64;
         let lead = if is_far { ahead_ms.div_ceil(1000).try_into().unwrap_or(u32::MAX) } else { 0 };
         Header { lead, is_borrowed: self.is_borrowed(), ..Header::default() }
     }
@@ -212,8 +212,7 @@ impl PersistentClock {
     pub(crate) fn is_confirmed(&self) -> bool {
         let (wall, now) = self.clocks();
         let wall = Timestamp::from_wall(wall);
-        let has_agreeing_neighbour =
-            || self.clock.neighbours.agree(wall, limits::CLOCK_FOLLOWED, now) == Some(true);
+        let has_agreeing_neighbour = || self.clock.neighbours.agree(wall, CLOCK_FOLLOWED, now) == Some(true);
         wall.is_plausible() && (self.ntp.confirms(wall, now) || has_agreeing_neighbour())
     }
 
@@ -231,7 +230,7 @@ impl PersistentClock {
         if !wall.is_plausible() {
             return Some("is not set");
         }
-        let differs_from_all = self.clock.neighbours.agree(wall, limits::CLOCK_AHEAD, now) == Some(false);
+        let differs_from_all = self.clock.neighbours.agree(wall, CLOCK_AHEAD, now) == Some(false);
         (differs_from_all && !self.ntp.confirms(wall, now))
             .then_some("differs from those of its peers by more than a day")
     }

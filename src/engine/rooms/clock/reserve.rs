@@ -22,19 +22,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    base::{
-        clocks::CLOCK_STEP,
-        faults::FaultList,
-        model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
-        store::{self, StateFile},
-    },
-    engine::rooms::limits,
+use warren_base::{
+    faults::FaultList,
+    store::{self, StateFile},
 };
+use warren_model::{
+    Timestamp,
+    clocks::CLOCK_STEP,
+    limits::{CLOCK_AHEAD, CLOCK_FOLLOWED, CLOCK_RESERVE},
+    timestamp::LAST_PLAUSIBLE_MS,
+};
+
+use crate::engine::rooms::limits;
 
 /// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
 /// continues ahead of the time by the smallest bound that its timestamps had kept to.
-const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), limits::CLOCK_FOLLOWED];
+const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
 
 /// The next upper bound is persisted when the clock has come this close to the stored one.
 const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
@@ -43,7 +46,7 @@ const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
 /// day, and at most 15 whatever peers send: timestamps that exceed one of [`CLOCK_LEADS`] cost one more.
 const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
 
-const _: () = assert!(CLOCK_SAVE_EVERY.as_secs() < limits::CLOCK_RESERVE.as_secs() - CLOCK_LEFT.as_secs());
+const _: () = assert!(CLOCK_SAVE_EVERY.as_secs() < CLOCK_RESERVE.as_secs() - CLOCK_LEFT.as_secs());
 
 /// Maximum size of the file that holds the upper bound, in bytes.
 const CLOCK_FILE_BYTES: u64 = 1024;
@@ -139,7 +142,7 @@ impl UpperBound {
         let until = self.next_bound(latest, time);
         let margin = if self.is_counting(latest) { Duration::ZERO } else { CLOCK_LEFT };
         // The clock may have been set back by days.
-        let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
+        let is_far_ahead = old.until > until.ahead(CLOCK_AHEAD);
         let is_nearly_used_up = latest.ahead(margin) >= old.until;
         let has_gained_lead = old.lead.is_none() && lead.is_some();
         let is_due = is_nearly_used_up || is_far_ahead || has_gained_lead;
@@ -170,9 +173,9 @@ impl UpperBound {
     fn next_bound(&self, latest: Timestamp, time: Timestamp) -> Timestamp {
         if self.is_counting(latest) {
             // A small reserve keeps the clock of a machine that reboots again and again from racing ahead.
-            latest.ahead(limits::CLOCK_COUNT).max(time.ahead(limits::CLOCK_RESERVE))
+            latest.ahead(limits::CLOCK_COUNT).max(time.ahead(CLOCK_RESERVE))
         } else {
-            latest.ahead(limits::CLOCK_RESERVE)
+            latest.ahead(CLOCK_RESERVE)
         }
     }
 
@@ -237,7 +240,7 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
         return None;
     }
     // A larger number of milliseconds is implausible, and is treated like a missing one.
-    let max_ms = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
+    let max_ms = LAST_PLAUSIBLE_MS + 2 * CLOCK_AHEAD.as_millis() as u64;
     let parse_ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= max_ms);
     let until = Timestamp::from_ms(parse_ms(lines.find(|line| !line.starts_with('#')))?);
 

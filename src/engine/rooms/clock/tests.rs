@@ -2,6 +2,7 @@ use std::{
     net::Ipv4Addr,
     time::{Duration, UNIX_EPOCH},
 };
+use warren_model::limits::CLOCK_RESERVE;
 
 use proptest::prelude::*;
 
@@ -207,7 +208,7 @@ fn a_power_cut_and_a_clock_in_1970_do_not_set_it_back() {
         let mut machine = machine.reboot(wall);
         let first = machine.send();
         assert!(first > last, "{first} after {last}");
-        assert!(first.ms() <= last.ms() + limits::CLOCK_RESERVE.as_millis() as u64);
+        assert!(first.ms() <= last.ms() + CLOCK_RESERVE.as_millis() as u64);
         assert!(machine.send() > first);
     }
 }
@@ -231,7 +232,7 @@ fn repeated_reboots_hardly_advance_the_clock() {
         machine = machine.reboot(0);
         machine.send();
     }
-    assert!(machine.send().ms() < first.ms() + limits::CLOCK_RESERVE.as_millis() as u64 + 1_002_000);
+    assert!(machine.send().ms() < first.ms() + CLOCK_RESERVE.as_millis() as u64 + 1_002_000);
 }
 
 #[test]

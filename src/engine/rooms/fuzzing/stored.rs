@@ -1,11 +1,10 @@
 //! What `tests/fuzz` puts into the small state files of rooms.
 
 pub(crate) use crate::engine::rooms::outbox::fuzzing as outbox;
-use crate::{
-    base::{hash::sha256, protobuf::write_varints, store::StateFile, text_input},
-    engine::rooms::{clock::reserve, endings::Endings, known_names, muted},
-    net::fuzzing::{parsed, round_trip, texts},
-};
+use warren_base::{hash::sha256, protobuf::write_varints, store::StateFile, text_input};
+use warren_net::internal::fuzzing::{parsed, round_trip, texts};
+
+use crate::engine::rooms::{clock::reserve, endings::Endings, known_names, muted};
 
 /// The files `private-rooms.names`, `muted` and `clock`.
 pub(crate) fn list(input: &[u8]) -> bool {

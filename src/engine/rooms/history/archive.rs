@@ -25,6 +25,14 @@ use std::{
 };
 
 pub(crate) use self::{opener::Opener, queue_space::QueueSpace};
+use warren_base::{
+    backoff::Backoff,
+    faults::{FaultList, Kind, faults},
+    flat::FlatMap,
+    memory,
+};
+use warren_model::{DiskKeep, Mask, Room, dating::Steady};
+
 use self::{
     queue_space::Measurement,
     thread::Thread,
@@ -34,19 +42,11 @@ use super::{
     database::Database,
     ledger::{Counts, Ledger},
     limits,
-    mask::Mask,
     query::{Found, Query},
     record::{ExpiryContext, Extent, Opened, StoredRoom, Write},
     sieve::{Codec, Shortcuts},
 };
-use crate::base::{
-    backoff::Backoff,
-    faults::{FaultList, Kind, faults},
-    flat::FlatMap,
-    limits::STORE_RETRY,
-    memory,
-    model::{DiskKeep, Room, dating::Steady},
-};
+use crate::base::limits::STORE_RETRY;
 
 /// Bytes of waiting messages beyond which they are written at once.
 const HISTORY_SAVE_BYTES: usize = 256 * 1024;

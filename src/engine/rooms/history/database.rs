@@ -55,16 +55,15 @@ use self::{
     sql::Sql,
 };
 pub(crate) use self::{checking::is_sound, shortening::check_keep};
+use warren_base::faults::FaultList;
+use warren_model::{DiskKeep, Room, Timestamp, dating::Steady};
+
 use super::{
     query::{Found, Query},
     record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
     sieve::Sieve,
 };
-use crate::base::{
-    faults::FaultList,
-    logs,
-    model::{DiskKeep, Room, Timestamp, dating::Steady},
-};
+use crate::base::logs;
 
 /// An open database. Its errors are complete sentences for users. Dropping it discards what is not committed.
 pub(crate) struct Database {

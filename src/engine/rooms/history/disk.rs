@@ -14,16 +14,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    hash::sha256,
+    store,
+};
+use warren_model::{
+    Room,
+    limits::{ENVELOPE_BYTES, ROOM_NAME_BYTES},
+};
+
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        files,
-        hash::sha256,
-        logs,
-        model::{Room, limits::ROOM_NAME_BYTES},
-        store,
-    },
-    engine::{limits::HISTORY_BYTES_MOST, rooms::limits::ENVELOPE_BYTES},
+    base::{files, logs},
+    engine::limits::HISTORY_BYTES_MOST,
 };
 
 /// The first line of a file, which identifies the format.

@@ -5,22 +5,18 @@
 
 use std::sync::Arc;
 
-use libp2p::PeerId;
-
-use super::{mask::Mask, version::Version};
-use crate::{
-    base::{
-        features,
-        model::{
-            MessageId, Timestamp,
-            batch::Origin,
-            cursor::{Author, Position, SequenceNumber, author_of},
-            dating::{Dating, Steady},
-            spans::Span,
-        },
-    },
-    engine::api::start_point::MessageInfo,
+use warren_base::accounts::Account;
+use warren_gossip::internal::spans::{SequenceNumber, Span};
+use warren_model::{
+    Data, Mask, MessageId, Timestamp, Version,
+    batch::{Batch, Origin},
+    cursor::{Author, Position, author_of},
+    dating::{Dating, Steady},
+    envelope::{Body, Class, Envelope, Key},
+    features,
 };
+
+use crate::engine::api::start_point::MessageInfo;
 
 /// Identifies a run: its author, and the run's ID as in [`SequenceNumber::run`].
 pub(crate) type RunId = (Author, u64);
@@ -58,7 +54,7 @@ pub(crate) struct Entry {
     pub(crate) lead: u32,
     /// Whether the message only refers to its payload, which is so large that members fetch it separately.
     pub(crate) is_large: bool,
-    /// How often the message has been edited, or [`DELETED`](crate::base::model::links::DELETED).
+    /// How often the message has been edited, or [`DELETED`](warren_model::links::DELETED).
     pub(crate) revision: u8,
     /// When the author wrote the message, in this node's steady time.
     pub(crate) said: Dating,
@@ -87,29 +83,6 @@ pub(crate) enum Early {
     /// Sweeps treat the value as missing.
     AwaitsMessage,
     HasMessage,
-}
-
-/// The fields that identify and classify a message, from which an [`Entry`] is made.
-#[derive(Clone, Copy, Debug)]
-pub struct Key<'a> {
-    pub author: &'a PeerId,
-    pub time: Timestamp,
-    pub id: MessageId,
-    /// The hash of the subject if the message is retained, or else 0.
-    pub subject: u64,
-    pub class: Class,
-}
-
-/// The kind of a message. For eviction, each class of an author counts as a separate author. So a node's
-/// sensor data does not evict its chat, and its deletions do not evict its retained values.
-#[derive(Clone, Copy, Debug)]
-pub enum Class {
-    /// Chat, and any message that this node cannot read.
-    Chat,
-    /// A message with a subject, meant for programs.
-    Data,
-    /// An empty retained value, which deletes the value of its subject.
-    Deletion,
 }
 
 impl Entry {
@@ -256,9 +229,26 @@ impl Entry {
     }
 }
 
-impl<'a> Key<'a> {
-    /// Creates the key of a chat message, or of a message that this node cannot read.
-    pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
-        Key { author, time, id, subject: 0, class: Class::Chat }
+impl Entry {
+    /// Creates the history entry for an envelope. `data` is the message as gossipsub carries it, and `id` is
+    /// its SHA-256.
+    pub(crate) fn of(envelope: &Envelope, id: MessageId, data: &[u8]) -> Self {
+        let _entered = Account::History.enter();
+        let header = &envelope.header;
+        let mut entry = Entry::new(envelope.key(id), Some(data.into()));
+        entry.place = header.place;
+        entry.lead = header.lead;
+        entry.revision = header.revision();
+        entry.version = Version::of(envelope.time, header.version);
+        if let Body::Said(content) = &envelope.body {
+            entry.messages = content.messages();
+            entry.is_large = content.data().is_some_and(Data::is_large);
+        }
+        entry
+    }
+
+    /// Converts the entry's envelope into a batch, which is dated like the entry.
+    pub(crate) fn batch(&self, envelope: Envelope, origin: Origin) -> Batch {
+        Batch { written: self.said, ..Batch::new(envelope, self.id, origin) }
     }
 }

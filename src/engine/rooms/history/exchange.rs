@@ -13,25 +13,19 @@ use std::{io, time::Instant};
 
 use futures::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
+use warren_base::timeout::io_timeout;
+use warren_model::{MessageId, Pass, Room, Timestamp};
+use warren_net::internal::protocols::frame;
 
 use super::{
     Entry, limits,
     link::{DataResponse, Link, Need, News},
     log::Remembered,
-    pass::Pass,
     sweep::Sweep,
     sync::{Hello, Initiator, Responder, Step, Violation},
     window::Window,
 };
-use crate::{
-    base::{
-        logs,
-        model::{MessageId, Room, Timestamp},
-        timeout::io_timeout,
-    },
-    engine::rooms::limits::HISTORY_SYNC_BYTES,
-    net::protocols::frame,
-};
+use crate::{base::logs, engine::rooms::limits::HISTORY_SYNC_BYTES};
 
 /// This node's input to an exchange.
 pub(crate) struct Offer {

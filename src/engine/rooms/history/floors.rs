@@ -11,11 +11,10 @@
 
 use std::cmp::Ordering;
 
+use warren_base::hash::sha256;
+use warren_model::{cursor::Author, dating::Steady};
+
 use super::runs::{Run, RunId};
-use crate::base::{
-    hash::sha256,
-    model::{cursor::Author, dating::Steady},
-};
 
 /// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
 /// and so many take up to 2 KiB.

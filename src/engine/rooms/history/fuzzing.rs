@@ -6,25 +6,20 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use smol::future::block_on;
+use warren_gossip::internal::message_id;
+use warren_model::{Keep, Pass, Room, Timestamp, envelope::Key};
+use warren_net::internal::fuzzing::{parsed, peer, script};
 
 use super::{
-    Key, disk,
+    disk,
     exchange::{self, Ended, Offer},
     limits,
     link::{DataRequest, DataResponse, Link, Need},
     log::{Entry, History, Remembered},
-    pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
     window::{Terms, Window},
 };
-use crate::{
-    base::model::{Keep, Room, Timestamp},
-    engine::settings::limits::HISTORY_BYTES,
-    net::{
-        fuzzing::{parsed, peer, script},
-        gossip::message_id,
-    },
-};
+use crate::engine::settings::limits::HISTORY_BYTES;
 
 /// The unit for the number of messages. A side has up to 15 times as many.
 const MESSAGES: u64 = 10;

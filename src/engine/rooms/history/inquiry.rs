@@ -18,12 +18,11 @@ use std::io;
 
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
+use warren_base::timeout::io_timeout;
+use warren_model::Version;
+use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams, frame};
 
-use super::{limits, version::Version};
-use crate::{
-    base::timeout::io_timeout,
-    net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
-};
+use super::limits;
 
 /// Maximum number of questions that are served at once. cron starts the jobs of many machines in the same
 /// second.

@@ -21,6 +21,14 @@ pub(crate) mod undelivered;
 pub(crate) mod unreadable;
 
 use libp2p::PeerId;
+use warren_base::{accounts::Account, flat::FlatMap};
+use warren_gossip::internal::spans::{SequenceNumber, Span};
+use warren_model::{
+    Timestamp,
+    batch::{Appended, Batch},
+    cursor::{Author, author_of},
+    dating::{Steady, millis},
+};
 
 use super::{
     Entry,
@@ -30,20 +38,7 @@ use super::{
     run_order::RunOrder,
     runs::{End, PartSinceJoin, Run, RunId},
 };
-use crate::{
-    base::{
-        accounts::Account,
-        flat::FlatMap,
-        model::{
-            Timestamp,
-            batch::{Appended, Batch},
-            cursor::{Author, SequenceNumber, author_of},
-            dating::{Steady, millis},
-            spans::Span,
-        },
-    },
-    engine::rooms::limits::GOSSIP_SPREAD_TIME,
-};
+use crate::engine::rooms::limits::GOSSIP_SPREAD_TIME;
 
 /// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
 /// compared.

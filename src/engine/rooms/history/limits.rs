@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::{
-    engine::rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
-    net::{gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER},
-};
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_model::limits::ENVELOPE_BYTES;
+use warren_net::internal::limits::STREAMS_PER_PEER;
+
+use crate::engine::rooms::limits::HISTORY_SYNC_BYTES;
 
 /// Maximum number of messages that one exchange compares. Both sides must use the same number.
 pub(crate) const HISTORY_ENTRIES: usize = 5000;

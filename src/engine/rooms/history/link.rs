@@ -9,9 +9,9 @@ use std::io;
 use async_channel::Sender;
 use futures::channel::oneshot;
 use libp2p::PeerId;
+use warren_model::{Room, dating::Steady};
 
 use super::{log::Remembered, query::Found, window::Window};
-use crate::base::model::{Room, dating::Steady};
 
 /// The data that an exchange needs next.
 pub(crate) enum Need {

@@ -7,7 +7,7 @@
 //! The retained value of a subject is kept in a separate log until another value replaces it.
 
 mod answering;
-mod capacity;
+pub(crate) mod capacity;
 mod comparing;
 mod last;
 mod queues;
@@ -26,21 +26,17 @@ use libp2p::PeerId;
 pub(crate) use self::capacity::{DroppedValues, NewValue, Storage};
 pub(crate) use self::comparing::Remembered;
 use self::shares::Measure;
-pub(crate) use super::{Class, Entry};
-use super::{Early, limits};
-use crate::{
-    base::{
-        accounts::Account,
-        flat::FlatMap,
-        model::{
-            HistoryExtent, Keep, MessageId, Room, Timestamp,
-            batch::Origin,
-            cursor::{Author, author_of},
-            dating::Steady,
-        },
-    },
-    engine::api::walk::Bookmark,
+pub(crate) use super::Entry;
+use warren_base::{accounts::Account, flat::FlatMap};
+use warren_model::{
+    HistoryExtent, Keep, MessageId, Room, Timestamp,
+    batch::Origin,
+    cursor::{Author, author_of},
+    dating::Steady,
 };
+
+use super::{Early, limits};
+use crate::engine::api::walk::Bookmark;
 
 /// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant must not change, because
 /// two neighbours that compare their histories use it to leave out the same messages. The real size is the

@@ -26,20 +26,19 @@
 //! another step follows once the other side has answered with an empty one. The first step with messages also
 //! says how long after its wants the side has measured the ages, so that a slow transfer does not blur them.
 
+use warren_base::protobuf::{varints, write_varints};
+use warren_gossip::internal::spans::{SequenceNumber, Span, Spans};
+use warren_model::{
+    Timestamp,
+    cursor::Author,
+    dating::{Dating, Steady, age, time_of},
+};
+
 use super::{
     ledger::{Checkpoint, Ledger},
     limits,
     query::{Found, Query, Want},
     runs::RunId,
-};
-use crate::base::{
-    model::{
-        Timestamp,
-        cursor::{Author, SequenceNumber},
-        dating::{Dating, Steady, age, time_of},
-        spans::{Span, Spans},
-    },
-    protobuf::{varints, write_varints},
 };
 
 /// Maximum number of ranges of messages that one exchange asks for, at up to 40 bytes each. They fit into a

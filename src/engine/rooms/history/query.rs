@@ -3,13 +3,14 @@
 
 use std::ops::Range;
 
+use warren_model::{MessageId, Timestamp, dating::Steady};
+
 use super::{
     Entry,
     floors::Floors,
     runs::{Run, RunId},
     window::Window,
 };
-use crate::base::model::{MessageId, Timestamp, dating::Steady};
 
 /// The `before` of the [`Query::Page`] that has the latest entries.
 pub(crate) const AFTER_ALL: (u64, Timestamp, MessageId) = (u64::MAX, Timestamp::END, [u8::MAX; _]);

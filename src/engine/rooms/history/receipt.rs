@@ -16,8 +16,9 @@
 
 use std::io::ErrorKind;
 
+use warren_model::Timestamp;
+
 use super::{exchange::Ended, ledger::readings::Evidence};
-use crate::base::model::Timestamp;
 
 /// The evidence from an exchange that the peer has this node's messages.
 #[derive(Clone, Copy, PartialEq, Eq)]

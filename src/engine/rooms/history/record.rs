@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use libp2p::PeerId;
-
-use super::{Entry, floors::Floors, runs::Run};
-use crate::base::model::{
+use warren_model::{
     HistoryExtent, MessageId, Nick, Room, Timestamp, batch::Origin, cursor::Author, dating::Steady,
 };
+
+use super::{Entry, floors::Floors, runs::Run};
 
 /// A change to the stored history of a room.
 #[derive(Debug)]

@@ -3,8 +3,9 @@
 //!
 //! A value that was stored without a version, as `disk.rs` imports it, ranks by its timestamp.
 
-use super::{Entry, version::Version};
-use crate::{base::model::Timestamp, engine::rooms::limits::CLOCK_RESERVE};
+use warren_model::{Timestamp, Version, limits::CLOCK_RESERVE};
+
+use super::Entry;
 
 /// Whether the arriving value `new` replaces the stored value `stored`.
 pub(super) fn replaces(new: &Entry, stored: &Entry, now: Timestamp) -> bool {

@@ -13,17 +13,16 @@
 
 use std::ops::Range;
 
-use super::{limits, runs::RunId};
-use crate::{
-    base::model::{
-        Timestamp,
-        batch::Batch,
-        cursor::{Author, author_of},
-        dating::{Steady, millis},
-        limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
-    },
-    engine::rooms::limits::GOSSIP_SPREAD_TIME,
+use warren_model::{
+    Timestamp,
+    batch::Batch,
+    cursor::{Author, author_of},
+    dating::{Steady, millis},
+    limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
 };
+
+use super::{limits, runs::RunId};
+use crate::engine::rooms::limits::GOSSIP_SPREAD_TIME;
 
 /// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
 /// takes two (an empty run, and the one that its first message begins), and its endings name eight.

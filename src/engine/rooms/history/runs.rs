@@ -7,14 +7,15 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 pub(crate) use super::entry::RunId;
-use super::{Entry, limits};
-use crate::base::model::{
+use warren_gossip::internal::spans::{SequenceNumber, Spans};
+use warren_model::{
     Nick, Timestamp,
     batch::{Appended, Batch},
-    cursor::{SequenceNumber, author_of},
+    cursor::author_of,
     dating::{Dating, Steady},
-    spans::Spans,
 };
+
+use super::{Entry, limits};
 
 /// This node's record of one run: the series of messages that an author numbers from 0 after a start.
 #[derive(Clone, Debug)]

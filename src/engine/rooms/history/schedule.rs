@@ -15,16 +15,11 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Room, Timestamp};
 
 use super::{exchange::Ended, limits, sweep::Sweep};
-use crate::{
-    base::{
-        flat::FlatMap,
-        logs,
-        model::{Room, Timestamp},
-    },
-    engine::rooms::limits::ORDER_TICK,
-};
+use crate::{base::logs, engine::rooms::limits::ORDER_TICK};
 
 /// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
 /// to 2 MB: the IDs of a room, and `HISTORY_SYNC_BYTES`.

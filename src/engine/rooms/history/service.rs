@@ -19,6 +19,10 @@ pub(crate) use super::{
     exchange::{Ended, Offer},
     schedule::delay,
 };
+use warren_base::timeout::io_timeout;
+use warren_model::Room;
+use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams};
+
 use super::{
     exchange::{ask, ask_for_news, read, respond},
     limits,
@@ -29,11 +33,7 @@ use super::{
     value_schedule::ValueSchedule,
     window::Window,
 };
-use crate::{
-    base::{model::Room, timeout::io_timeout},
-    engine::room_members::HISTORY_PROTOCOL,
-    net::protocols::{Caller, Protocol, StreamEvent, Streams},
-};
+use crate::engine::room_members::HISTORY_PROTOCOL;
 
 /// How long an exchange that a peer has begun keeps its slot, if all slots are taken and another peer needs
 /// one.

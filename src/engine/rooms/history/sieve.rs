@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::base::model::{Pattern, dating::Steady, words::Words};
+use warren_model::{Pattern, dating::Steady, words::Words};
 
 /// Reads the stored messages of one room, and protects its index of subjects as well as those messages.
 pub(crate) trait Codec: Send + Sync {

@@ -4,8 +4,9 @@
 
 use std::time::Instant;
 
+use warren_model::Timestamp;
+
 use super::window::Terms;
-use crate::base::model::Timestamp;
 
 /// The part of a history that remains to be compared with a neighbour, and how to compare it.
 #[derive(Clone, Copy)]

@@ -37,17 +37,14 @@ use std::{collections::VecDeque, sync::Arc};
 
 use negentropy::{Id, Negentropy, NegentropyStorageVector};
 use sha2::{Digest, Sha256};
+use warren_model::{Pass, Room, Timestamp};
 
 use super::{
     limits,
     log::{Entry, Remembered},
-    pass::Pass,
     window::Window,
 };
-use crate::{
-    base::model::{Room, Timestamp},
-    engine::rooms::limits::HISTORY_SYNC_BYTES,
-};
+use crate::engine::rooms::limits::HISTORY_SYNC_BYTES;
 
 /// Bytes of the random nonce of each side of an exchange. It keeps a peer from crafting a message that fits a
 /// fingerprint.

@@ -10,12 +10,10 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Room, Timestamp};
 
 use super::{exchange::Ended, limits};
-use crate::base::{
-    flat::FlatMap,
-    model::{Room, Timestamp},
-};
 
 /// How long a sweep has to compare the values before they are requested. It begins within
 /// [`limits::HISTORY_DELAY`], and most are over as soon after that.

@@ -14,11 +14,11 @@
 //!                 128 it has refused readings of the other side, halvings << 8
 //! ```
 
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::Timestamp;
+
 use super::limits;
-use crate::{
-    base::model::{Timestamp, cursor::SequenceNumber},
-    engine::rooms::limits::HISTORY_SYNC_BYTES,
-};
+use crate::engine::rooms::limits::HISTORY_SYNC_BYTES;
 
 /// The bits of `flags` in an encoded window.
 #[derive(Clone, Copy)]

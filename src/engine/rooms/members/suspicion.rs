@@ -13,13 +13,11 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_gossip::internal::limits::DEAD_LINK;
+use warren_model::{OfflineAfter, Timestamp, limits::PRESENCE_ADDRESSES};
 
 use super::{Member, Members};
-use crate::{
-    base::model::{OfflineAfter, Timestamp},
-    engine::{limits::PRESENCE_ADDRESSES, rooms::limits},
-    net::gossip::limits::DEAD_LINK,
-};
+use crate::engine::rooms::limits;
 
 /// Minimum delay before the room is asked about a lost member. A random delay of up to twice this is added.
 /// Meanwhile the member may return, or another member may ask.

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::base::model::Timestamp;
+use warren_model::Timestamp;
 
 /// Delay above which a live message counts as late, judged by the estimate of its author's clock.
 const LATE_THRESHOLD: Duration = Duration::from_secs(8);

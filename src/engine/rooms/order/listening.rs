@@ -7,13 +7,11 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_model::dating::Steady;
 
-use crate::{
-    base::model::dating::Steady,
-    engine::{
-        api::start_point::{MessageInfo, StartPoint},
-        rooms::{history::runs::Run, limits},
-    },
+use crate::engine::{
+    api::start_point::{MessageInfo, StartPoint},
+    rooms::{history::runs::Run, limits},
 };
 
 /// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.

@@ -13,27 +13,25 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_gossip::internal::{
+    limits::PUBLISH_PATIENCE,
+    spans::{SequenceNumber, Span, Spans},
+};
+use warren_model::{
+    Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::{Author, author_of},
+    dating::{Steady, millis},
+    features,
+};
 
 use super::{Listening, author_clock::AuthorClock};
-use crate::{
-    base::{
-        features,
-        model::{
-            Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{Author, SequenceNumber, author_of},
-            dating::{Steady, millis},
-            spans::{Span, Spans},
-        },
+use crate::engine::{
+    api::start_point::MessageInfo,
+    rooms::{
+        history::{ledger::Ledger, window::Progress},
+        limits,
     },
-    engine::{
-        api::start_point::MessageInfo,
-        rooms::{
-            history::{ledger::Ledger, window::Progress},
-            limits,
-        },
-    },
-    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Bytes that a waiting message costs in addition to its content.

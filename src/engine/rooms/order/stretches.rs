@@ -5,14 +5,12 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_model::{cursor::author_of, dating::Steady};
 
 use super::sequence::{Held, Sequence};
-use crate::{
-    base::model::{cursor::author_of, dating::Steady},
-    engine::{
-        api::overtaking::{HeldMessages, Stretch},
-        rooms::history::{ledger::Ledger, numbers::Offered},
-    },
+use crate::engine::{
+    api::overtaking::{HeldMessages, Stretch},
+    rooms::history::{ledger::Ledger, numbers::Offered},
 };
 
 /// A neighbour's answer to a request for all messages since a time.

@@ -1,23 +1,19 @@
 use std::time::Duration;
 
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Content, Data,
+    batch::Origin,
+    cursor::Cursor,
+    dating::Dating,
+    envelope::{Body, Envelope},
+    series::Position,
+};
+
 use super::*;
-use crate::{
-    base::model::{
-        Content, Data,
-        batch::Origin,
-        cursor::{Cursor, SequenceNumber},
-        dating::Dating,
-    },
-    engine::{
-        api::{
-            Start,
-            start_point::{Present, StartPoint},
-        },
-        rooms::{
-            envelope::{Body, Envelope},
-            series::Position,
-        },
-    },
+use crate::engine::api::{
+    Start,
+    start_point::{Present, StartPoint},
 };
 
 /// When the room is joined, in milliseconds.
@@ -243,7 +239,7 @@ fn messages_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     let mut test = Test::settled();
     let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
     let next = SequenceNumber { run: time.bits(), number: 1 };
-    cursor.advance(crate::base::model::cursor::Position::new(author_of(&test.author), time, next), time);
+    cursor.advance(warren_model::cursor::Position::new(author_of(&test.author), time, next), time);
     test.order.listening.add_reader(StartPoint::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
     test.now += limits::ORDER_TICK;
@@ -392,9 +388,8 @@ fn messages_without_numbers_are_sorted_until_the_first_comparison() {
 fn values_that_share_an_envelope_take_a_number_each() {
     let mut test = Test::settled();
     let mut records = Vec::new();
-    (0..3).for_each(|_| {
-        crate::engine::rooms::series::Value { subject: "a", ..Default::default() }.write(&mut records)
-    });
+    (0..3)
+        .for_each(|_| warren_model::series::Value { subject: "a", ..Default::default() }.write(&mut records));
     let batch = Data::of_records(Position { series: 1, number: 0 }, &records, false).expect("valid");
     test.push(START + 1, 0, Body::Said(Content::Data(batch)), Origin::Gossip);
     test.say(START + 1, &[3]);

@@ -5,11 +5,13 @@
 
 use std::time::Instant;
 
+use warren_model::Timestamp;
+
 use super::{
     round::{Round, RoundState},
     sequence::{Held, Sequence, SharedState},
 };
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use crate::engine::rooms::limits;
 
 /// An event that may end the wait of a held batch.
 #[derive(Clone, Copy)]

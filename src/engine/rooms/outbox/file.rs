@@ -16,17 +16,14 @@
 use std::str::FromStr;
 
 use libp2p::identity::Keypair;
+use warren_base::{
+    flat::FlatSet,
+    protobuf::{Fields, take, varint, varints, write_bytes, write_varint, write_varints},
+};
+use warren_model::{Content, MessageRef, Room, features};
 
 use super::{Destination, RoomQueue, Unsent};
-use crate::{
-    base::{
-        features,
-        flat::FlatSet,
-        model::{Content, Room, links::MessageRef},
-        protobuf::{Fields, take, varint, varints, write_bytes, write_varint, write_varints},
-    },
-    engine::rooms::private::sealed,
-};
+use crate::engine::rooms::private::sealed;
 
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 

@@ -1,11 +1,10 @@
 //! What `tests/fuzz` puts into the file `outbox`.
 
+use warren_base::protobuf::{write_bytes, write_varint};
+use warren_net::internal::fuzzing::{key, round_trip};
+
 use super::{Outbox, file::Contents};
-use crate::{
-    base::protobuf::{write_bytes, write_varint},
-    engine::rooms::private::sealed,
-    net::fuzzing::{key, round_trip},
-};
+use crate::engine::rooms::private::sealed;
 
 /// Reads the input as the file, and as a record behind its encryption, which a fuzzer could not pass.
 pub(crate) fn record(input: &[u8]) -> bool {

@@ -1,4 +1,4 @@
-//! Splits a frame (an encrypted message) into parts, so that a gossip [link](crate::net::gossip::link) can
+//! Splits a frame (an encrypted message) into parts, so that a gossip [link](warren_gossip::internal::link) can
 //! omit what the other end already knows. This is done only for a peer that has proved to have the room's
 //! key.
 //!
@@ -18,15 +18,13 @@
 pub(crate) mod fuzzing;
 
 use libp2p::PeerId;
+use warren_base::protobuf::{Fields, take, write_bytes};
+use warren_gossip::internal::link::{Abridger, Parts, Proof};
+use warren_model::abridging::{Envelopes, padding_of, time_of};
 
 use super::{
     epoch::Epoch,
     frame::{Frame, SALT_BYTES, SIGNATURE_BYTES, UnsignedFrame},
-};
-use crate::{
-    base::protobuf::{Fields, take, write_bytes},
-    engine::rooms::abridging::{Envelopes, padding_of, time_of},
-    net::gossip::link::{Abridger, Parts, Proof},
 };
 
 /// The tag of the envelope in a frame's plaintext. A frame that also has an admission (a newcomer's proof

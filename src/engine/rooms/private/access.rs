@@ -27,6 +27,15 @@ use zeroize::Zeroizing;
 use self::forks::Fork;
 pub(crate) use self::{amendment::Amendment, forks::Hold};
 pub(super) use self::{forks::NoticeBundle, keeper_list::SignedKeeperList};
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::link::Abridger;
+use warren_model::{
+    Pass, Role, Room, Secret, Timestamp,
+    derivation::{KeyBytes, UnusableKey, signer},
+    invitation::secret::{RoomId, Ticket},
+    roster_name::RosterName,
+};
+
 use super::{
     Admission, FrameError, StoredKeys,
     boxes::BoxContent,
@@ -34,24 +43,12 @@ use super::{
     expiries::Expiries,
     frame::{Frame, public_key, verifier},
     key_ring::KeyRing,
-    keys::{self, Identity, PartyKeys, public, random, signer},
+    keys::{Identity, PartyKeys, public, random},
     limits,
     lineage::Lineage,
     notice::{Draft, InvitationEntry, Member, Notice, Revision, State},
 };
-use crate::{
-    base::{
-        derivation::UnusableKey,
-        flat::FlatMap,
-        model::{
-            Role, Room, Secret, Timestamp,
-            invitation::secret::{RoomId, Ticket},
-            roster_name::RosterName,
-        },
-    },
-    engine::{limits::PRIVATE_INVITATIONS, rooms::history::Pass},
-    net::gossip::link::Abridger,
-};
+use crate::engine::limits::PRIVATE_INVITATIONS;
 
 /// This node's keys and state for one private room.
 pub struct Access {
@@ -101,7 +98,7 @@ struct MemberView {
     /// The decrypted content of the current notice.
     state: State,
     /// The secret of the owners' key, if this node is an owner.
-    owners_secret: Option<Zeroizing<keys::KeyBytes>>,
+    owners_secret: Option<Zeroizing<KeyBytes>>,
     /// The proof that this node was invited, until the state lists it.
     admission: Option<Admission>,
     /// Peers that have proved their invitation with an `Admission`, but that no notice lists yet.
@@ -636,7 +633,7 @@ fn just_after(time: Timestamp) -> Timestamp {
 }
 
 /// Whether a secret belongs to a public key.
-fn is_secret_of(secret: &keys::KeyBytes, expected: &[u8]) -> bool {
+fn is_secret_of(secret: &KeyBytes, expected: &[u8]) -> bool {
     signer(*secret).is_ok_and(|key| public(&key).is_ok_and(|key| key == expected))
 }
 

@@ -1,6 +1,13 @@
 //! Creates and verifies [`Admission`]s, with which a newcomer proves that it was invited to a private room.
 
 use libp2p::PeerId;
+use warren_model::{
+    Role, Secret,
+    invitation::{
+        secret::{RoomId, Seed},
+        terms::InvitationId,
+    },
+};
 
 use super::{
     FrameError,
@@ -8,13 +15,6 @@ use super::{
     keys::{Identity, PartyKeys, public},
     lineage::is_signed,
     notice::{InvitationEntry, Member, State, number},
-};
-use crate::base::model::{
-    Role, Secret,
-    invitation::{
-        secret::{RoomId, Seed},
-        terms::InvitationId,
-    },
 };
 
 /// A peer's proof that it was invited. It is sent with each of the peer's messages until an owner has listed

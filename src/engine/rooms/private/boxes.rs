@@ -3,9 +3,10 @@
 //! for.
 
 use ring::aead::{Aad, LessSafeKey};
+use warren_model::derivation::{Derivation, KeyBytes, cipher, nonce};
 use zeroize::Zeroizing;
 
-use super::keys::{Derivation, KeyBytes, cipher, nonce, public_x25519, shared};
+use super::keys::{public_x25519, shared};
 
 /// An X25519 public key to which a box can be encrypted.
 pub(super) type Recipient = [u8; 32];

@@ -5,19 +5,18 @@ use std::{fmt, sync::Arc};
 
 use libp2p::{PeerId, identity::Keypair};
 use ring::aead::Aad;
+use warren_base::base64;
+use warren_gossip::internal::link::Proof;
+use warren_model::{
+    Room, Timestamp,
+    derivation::{Derivation, KeyBytes, nonce},
+    limits::FRAME_SIZES,
+};
 use zeroize::Zeroizing;
 
 use super::{
     frame::{Frame, FrameError, SALT_BYTES, UnsignedFrame, epoch_of},
-    keys::{Derivation, KeyBytes, decrypt, encrypt, nonce, public, random},
-};
-use crate::{
-    base::{
-        base64,
-        model::{Room, Timestamp},
-    },
-    engine::rooms::limits,
-    net::gossip::link::Proof,
+    keys::{decrypt, encrypt, public, random},
 };
 
 /// The keys of an epoch. Any peer that has them can read and write.
@@ -91,10 +90,7 @@ impl Epoch {
     ) -> Result<Vec<u8>, FrameError> {
         // The plaintext is the message's length in 2 bytes, the message, and zeros up to the next frame size.
         // The 16 further bytes of capacity are for the cipher's tag.
-        let size = limits::FRAME_SIZES
-            .into_iter()
-            .find(|size| message.len() + 2 <= *size)
-            .ok_or(FrameError::Long)?;
+        let size = FRAME_SIZES.into_iter().find(|size| message.len() + 2 <= *size).ok_or(FrameError::Long)?;
         let mut padded = Vec::with_capacity(size + 16);
         padded.extend((message.len() as u16).to_be_bytes());
         padded.extend_from_slice(message);

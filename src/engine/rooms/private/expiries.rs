@@ -9,12 +9,13 @@
 
 use std::time::Duration;
 
-use super::notice::{InvitationEntry, State};
-use crate::base::model::{
+use warren_model::{
     Timestamp,
     dating::{Steady, millis},
     invitation::terms::Lifetime,
 };
+
+use super::notice::{InvitationEntry, State};
 
 /// How much earlier than by elapsed time a running clock may reach the end of an invitation, in milliseconds.
 /// The two are not read at the same instant, and NTP adjusts the clock.

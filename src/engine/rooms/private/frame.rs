@@ -17,15 +17,16 @@
 
 use libp2p::identity::{PublicKey, SigningError, ed25519};
 use prost::Message as _;
-
-use crate::{
-    base::{
-        base64,
-        derivation::UnusableKey,
-        model::{Room, Timestamp},
-        protobuf::{Fields, Value},
-    },
-    engine::rooms::{envelope::OpenError, limits, weak_key},
+use warren_base::{
+    base64,
+    protobuf::{Fields, Value},
+};
+use warren_model::{
+    Room, Timestamp,
+    derivation::UnusableKey,
+    envelope::OpenError,
+    is_weak,
+    limits::{ENVELOPE_BYTES, FRAME_MESSAGE_BYTES},
 };
 
 /// Bytes of a frame's random salt.
@@ -91,7 +92,7 @@ pub enum FrameError {
     #[error("a member has sealed it wrong")]
     Sealed,
     /// The envelope does not fit into the largest padded size, of which its length takes 2 bytes.
-    #[error("it has more than {} bytes", limits::FRAME_MESSAGE_BYTES - 2)]
+    #[error("it has more than {} bytes", FRAME_MESSAGE_BYTES - 2)]
     Long,
     #[error("the system has no random numbers")]
     Random,
@@ -133,7 +134,7 @@ impl Frame {
     /// [`FrameError::Malformed`].
     pub fn read(data: &[u8]) -> Result<Self, FrameError> {
         let wire = Wire::decode(data).map_err(|_| FrameError::Malformed)?;
-        let is_valid = data.len() <= limits::ENVELOPE_BYTES
+        let is_valid = data.len() <= ENVELOPE_BYTES
             && wire.salt.len() == SALT_BYTES
             && wire.signature.len() == SIGNATURE_BYTES
             && wire.encode_to_vec() == data;
@@ -238,7 +239,7 @@ pub(super) fn public_key(topic: &Room) -> Option<PublicKey> {
 /// Decodes an Ed25519 public key. Returns `None` if it is invalid, or if anybody can sign for it.
 pub(super) fn verifier(bytes: &[u8]) -> Option<PublicKey> {
     let key = PublicKey::from(ed25519::PublicKey::try_from_bytes(bytes).ok()?);
-    (!weak_key::is_weak(&key)).then_some(key)
+    (!is_weak(&key)).then_some(key)
 }
 
 /// Returns the value of the field `epoch` in a topic's frames: the first four bytes of the topic's key.
@@ -276,8 +277,8 @@ mod tests {
         let own = epoch(1);
         let size = |length| own.seal(TIME, true, &vec![7; length]).expect("seals").len();
         assert_eq!(size(0), size(400));
-        let longest = limits::FRAME_MESSAGE_BYTES - 2;
-        assert!(size(longest) <= limits::ENVELOPE_BYTES, "{}", size(longest));
+        let longest = FRAME_MESSAGE_BYTES - 2;
+        assert!(size(longest) <= ENVELOPE_BYTES, "{}", size(longest));
         assert_eq!(own.seal(TIME, true, &vec![7; longest + 1]), Err(FrameError::Long));
         assert_ne!(own.seal(TIME, true, b"x"), own.seal(TIME, true, b"x"));
     }

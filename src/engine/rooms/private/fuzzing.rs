@@ -4,15 +4,15 @@
 pub(crate) mod file;
 
 use prost::Message as _;
+use warren_model::{Timestamp, derivation::signer, recovery_code::RecoveryCode, roster_name::RosterName};
 
 use super::{
     Access, Identity,
     access::NoticeBundle,
-    keys::{CodeKeys, PartyKeys, public, signer},
+    keys::{CodeKeys, PartyKeys, public},
     lineage::Lineage,
     notice::{Draft, InvitationEntry, Member, State},
 };
-use crate::base::model::{Timestamp, recovery_code::RecoveryCode, roster_name::RosterName};
 
 const ROOM: [u8; 16] = [1; 16];
 const OWNERS_KEY: [u8; 32] = [2; 32];

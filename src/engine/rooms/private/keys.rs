@@ -4,18 +4,16 @@
 
 use libp2p::{PeerId, identity::Keypair};
 use ring::aead::{Aad, LessSafeKey};
+use warren_base::keys::public_ed25519;
+use warren_model::{
+    derivation::{Derivation, KeyBytes, nonce},
+    invitation::secret::{RoomId, Seed},
+    recovery_code::RecoveryCode,
+};
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
 use super::FrameError;
-pub(crate) use crate::base::derivation::{Derivation, KeyBytes, cipher, nonce, signer};
-use crate::base::{
-    identity::public_ed25519,
-    model::{
-        invitation::secret::{RoomId, Seed},
-        recovery_code::RecoveryCode,
-    },
-};
 
 /// Returns the 32 bytes of an Ed25519 public key.
 pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
@@ -43,7 +41,7 @@ pub(super) fn decrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, 
 /// # Errors
 /// The system has no random numbers.
 pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
-    crate::base::random::bytes().map_err(|_| FrameError::Random)
+    warren_base::random::bytes().map_err(|_| FrameError::Random)
 }
 
 /// Returns the X25519 public key of a secret.
@@ -73,7 +71,7 @@ impl PartyKeys {
 
     /// Derives a member's keys for one room from its identity, so they need not be stored.
     pub(super) fn of_member(identity: &Identity, room: &RoomId) -> Result<Self, FrameError> {
-        let secret = crate::base::identity::encode(&identity.key).ok_or(FrameError::Key)?;
+        let secret = warren_model::identity::encode(&identity.key).ok_or(FrameError::Key)?;
         Self::new(&Zeroizing::new([b"member:", &room[..], &secret].concat()))
     }
 

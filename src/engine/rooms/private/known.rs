@@ -6,6 +6,8 @@
 use std::{sync::Arc, time::Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Role, Room, Secret, invitation::secret::RoomId, recovery_code::RecoveryCode};
 
 use super::{
     Access, Admission,
@@ -14,13 +16,7 @@ use super::{
     notice::Revision,
     sightings::{Sighting, Sightings},
 };
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Role, Room, Secret, invitation::secret::RoomId, recovery_code::RecoveryCode},
-    },
-    engine::api::roster::{Device, Roster},
-};
+use crate::engine::api::roster::{Device, Roster};
 
 /// The `issued` date that marks the `Secret` of a closed room as that of a recovery code. An invitation has
 /// its real date there.

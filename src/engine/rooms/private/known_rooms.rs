@@ -3,22 +3,18 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use warren_base::flat::FlatMap;
+use warren_model::{
+    Room, features,
+    invitation::secret::RoomId,
+    limits::RELATIONS,
+    relation::{Relation, With},
+};
+
 use super::{
     Identity,
     access::relations::of_invitation,
     known::{KnownRoom, RoomStatus},
-};
-use crate::{
-    base::{
-        features,
-        flat::FlatMap,
-        model::{
-            Room,
-            invitation::secret::RoomId,
-            relation::{Relation, With},
-        },
-    },
-    engine::limits,
 };
 
 #[derive(Default)]
@@ -127,7 +123,7 @@ impl KnownRooms {
         }
         all.sort_by_key(|(index_in_room, ..)| *index_in_room);
         let shared_slots = all.iter().filter(|(.., relation)| relation.with == With::Members).count();
-        let max_relations = 2 * limits::RELATIONS + shared_slots.min(limits::RELATIONS);
+        let max_relations = 2 * RELATIONS + shared_slots.min(RELATIONS);
         all.into_iter().take(max_relations).map(|(_, name, relation)| (name.clone(), relation)).collect()
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{base::model::limits::ROOMS, engine::limits::PRIVATE_INVITATIONS};
+use warren_model::limits::ROOMS;
+
+use crate::engine::limits::PRIVATE_INVITATIONS;
 
 /// Maximum number of members of a private room. Each costs about 160 bytes of the notice, and with each
 /// change 2 ms of an owner's time on a slow router.

@@ -43,6 +43,7 @@
 
 use libp2p::identity::Keypair;
 use prost::Message as _;
+use warren_model::invitation::secret::{RoomId, Seed};
 
 use super::{
     FrameError,
@@ -50,7 +51,6 @@ use super::{
     keys::{CodeKeys, bound_reader_seed, is_seal_key_of, public},
     limits,
 };
-use crate::base::model::invitation::secret::{RoomId, Seed};
 
 /// The `Link::kind` by which an owners' key names its successor.
 const SUCCESSION: u32 = 1;

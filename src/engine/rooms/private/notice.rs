@@ -31,22 +31,23 @@ mod merging;
 
 use libp2p::PeerId;
 use prost::Message as _;
+use warren_base::base64;
+use warren_model::{
+    Role, Timestamp,
+    derivation::{Derivation, KeyBytes, signer},
+    invitation::secret::RoomId,
+    limits::NICK_BYTES,
+};
 
 use super::{
     FrameError,
     boxes::{self, BOX_BYTES, BoxContent, Recipient},
     epoch::Epoch,
     frame::verifier,
-    keys::{Derivation, KeyBytes, public, public_x25519, random, signer},
+    keys::{public, public_x25519, random},
     limits,
 };
-use crate::{
-    base::{
-        base64,
-        model::{Role, Timestamp, invitation::secret::RoomId, limits::NICK_BYTES},
-    },
-    engine::limits::PRIVATE_INVITATIONS,
-};
+use crate::engine::limits::PRIVATE_INVITATIONS;
 
 /// The prefix of the signed bytes.
 const DOMAIN: &[u8] = b"warren-notice:";

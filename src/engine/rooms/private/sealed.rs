@@ -7,9 +7,10 @@
 
 use libp2p::identity::Keypair;
 use ring::aead::LessSafeKey;
+use warren_model::derivation::{Derivation, KeyBytes};
 use zeroize::Zeroizing;
 
-use super::keys::{Derivation, KeyBytes, decrypt, encrypt, public_x25519, shared};
+use super::keys::{decrypt, encrypt, public_x25519, shared};
 
 /// Returns the key to which others encrypt for this identity, or `None` if the identity cannot be exported.
 pub(crate) fn public_key(identity: &Keypair) -> Option<[u8; 32]> {
@@ -37,7 +38,7 @@ pub(crate) fn open(identity: &Keypair, sealed: &[u8]) -> Option<Vec<u8>> {
 
 /// Derives this node's X25519 secret key from its identity.
 fn secret(identity: &Keypair) -> Option<Zeroizing<KeyBytes>> {
-    Derivation::new(b"warren-mail", &crate::base::identity::encode(identity)?).secret(b"seal", &[]).ok()
+    Derivation::new(b"warren-mail", &warren_model::identity::encode(identity)?).secret(b"seal", &[]).ok()
 }
 
 /// Derives the key of one message from the shared secret and both public keys.

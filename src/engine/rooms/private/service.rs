@@ -28,6 +28,16 @@ use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::exchange::{Incoming, PROTOCOL};
+use warren_base::{backoff::Backoff, base64, optional::next_if, store::StateFile};
+use warren_model::{
+    InvitationError, Mask, Nick, Role, Room, Secret, Timestamp,
+    envelope::{self, OpenError},
+    features::PRIVATE,
+    invitation::secret::RoomId,
+    relation::Relation,
+};
+use warren_net::internal::protocols::{StreamEvent, Streams};
+
 use self::{
     exchange::{Exchanged, Exchanges, Message, Question},
     key_file::KeyFile,
@@ -42,25 +52,12 @@ use super::{
     notice::Revision,
 };
 use crate::{
-    base::{
-        backoff::Backoff,
-        base64, features, logs,
-        model::{
-            InvitationError, Nick, Role, Room, Secret, Timestamp, invitation::secret::RoomId,
-            relation::Relation,
-        },
-        store::StateFile,
-    },
+    base::logs,
     engine::{
         api::{Refusal, roster::Roster},
         removed::RemovedDevices,
-        rooms::{
-            Settings,
-            envelope::{self, OpenError},
-            history::mask::Mask,
-        },
+        rooms::Settings,
     },
-    net::protocols::{StreamEvent, Streams},
 };
 
 /// How long an owner waits for more newcomers before it lists them as members in a new notice.
@@ -127,7 +124,7 @@ impl PrivateRooms {
             rooms,
             file,
             questions: Questions::default(),
-            exchanges: Exchanges::new(streams, features::PRIVATE.is_built && !settings.plain),
+            exchanges: Exchanges::new(streams, PRIVATE.is_built && !settings.plain),
             retry_at: None,
             retry_interval: Duration::ZERO,
             needs_amendment: false,
@@ -156,7 +153,7 @@ impl PrivateRooms {
     /// callers' code.
     #[inline(always)]
     fn known(&self, room: &Room) -> Option<&KnownRoom> {
-        if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
+        if PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
     /// Returns the name of a room on the wire, or `None` if the room is private and this node is not
@@ -205,7 +202,7 @@ impl PrivateRooms {
 
     /// See [`Access::prefer_keys_of`].
     pub(crate) fn prefer_keys_of(&mut self, room: &Room, frames: &mut dyn Iterator<Item = &[u8]>) {
-        if features::PRIVATE.is_built
+        if PRIVATE.is_built
             && let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room)
         {
             access.prefer_keys_of(frames);
@@ -214,7 +211,7 @@ impl PrivateRooms {
 
     /// Adopts the keys that a neighbour has lent along with its messages.
     pub(crate) fn borrow_keys(&mut self, room: &Room, encoded: &[u8]) {
-        if features::PRIVATE.is_built
+        if PRIVATE.is_built
             && let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room)
             && access.borrow_keys(encoded)
         {
@@ -227,7 +224,7 @@ impl PrivateRooms {
     /// Whether a write of the key file is awaited. A fetched message must not reach the disk before its borrowed
     /// key, or a crash would leave it unreadable.
     pub(crate) fn is_storing_keys(&self) -> bool {
-        features::PRIVATE.is_built && self.file.is_awaited()
+        PRIVATE.is_built && self.file.is_awaited()
     }
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
@@ -271,7 +268,7 @@ impl PrivateRooms {
 
     /// Whether a room has a new key that [`Self::next_event`] has yet to report.
     pub(crate) fn is_changing_key(&self, room: &Room) -> bool {
-        features::PRIVATE.is_built
+        PRIVATE.is_built
             && self.events.iter().any(|(name, event)| name == room && *event == PrivateEvent::NewKey)
     }
 
@@ -369,7 +366,7 @@ impl PrivateRooms {
 
     /// Accepts an invitation. Returns the name under which this node knows the room.
     pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
         let same_room = self.rooms.find_mut(&secret.room);
@@ -438,7 +435,7 @@ impl PrivateRooms {
 
     /// Creates a room, whose first owner is this node.
     pub(crate) fn create_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
         if let Some(why) = self.file.state_file().obstacle() {
@@ -558,7 +555,7 @@ impl PrivateRooms {
 
     /// Has all keys confirmed again, after the machine has slept or the process was suspended.
     pub(crate) fn on_wake(&mut self, now: Instant) {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return;
         }
         for name in &self.rooms.names_of(&|known| known.is_joined) {
@@ -568,7 +565,7 @@ impl PrivateRooms {
 
     /// Asks a new peer that speaks the notice protocol about all joined rooms.
     pub(crate) fn on_peer(&mut self, peer: PeerId) {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return;
         }
         if self.questions.on_peer(peer) {
@@ -580,7 +577,7 @@ impl PrivateRooms {
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return;
         }
         self.questions.on_disconnected(peer);
@@ -605,17 +602,17 @@ impl PrivateRooms {
             file.written().await;
             StreamEvent::Done(Exchanged::Nothing)
         };
-        features::next_if(|| features::PRIVATE.is_built, future::or(stored, exchanges.next())).await
+        next_if(|| PRIVATE.is_built, future::or(stored, exchanges.next())).await
     }
 
     /// Returns the next event, and the room that it is about.
     pub(crate) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
-        if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
+        if PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
     /// Returns the next change of a room's owners that has not been reported to the user.
     pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
-        if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
+        if PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
     }
 
     /// Whether an event is ready. `Opened` is delayed while a client waits for the key file to be written.
@@ -627,7 +624,7 @@ impl PrivateRooms {
 
     /// Returns when [`Self::poll`] next has something to do.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return None;
         }
         if self.file.is_unsaved() || self.needs_amendment || self.has_event() {
@@ -641,7 +638,7 @@ impl PrivateRooms {
 
     /// Runs the timers that are due, starts queued questions, confirms keys, and stores changes.
     pub(crate) fn poll(&mut self, time: Timestamp, now: Instant) {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return;
         }
         self.close_ended_invitations(time);
@@ -710,7 +707,7 @@ impl PrivateRooms {
     /// Runs the periodic upkeep. As an owner, this node lists newcomers and closes expired invitations. It
     /// also asks one peer for each room's latest notice.
     pub(crate) fn tidy(&mut self, time: Timestamp) {
-        if !features::PRIVATE.is_built {
+        if !PRIVATE.is_built {
             return;
         }
         self.amend_untidy(time);
@@ -745,7 +742,7 @@ impl PrivateRooms {
     /// Explains to the user why there may be private rooms that this node does not know, and what to do about
     /// it.
     pub(crate) fn lost_rooms_warning(&self) -> Option<&str> {
-        if features::PRIVATE.is_built { self.file.lost_rooms_warning() } else { None }
+        if PRIVATE.is_built { self.file.lost_rooms_warning() } else { None }
     }
 
     /// Returns the names of all known private rooms, including one whose record in the file is cut off.
@@ -756,19 +753,19 @@ impl PrivateRooms {
     /// Loads the rooms of a key file that has just become readable, in place of those with the same names or
     /// IDs. Returns whether there was such a file. The node then has to join its private rooms again.
     pub(crate) fn take_recovered(&mut self) -> bool {
-        features::PRIVATE.is_built && self.file.take_recovered(&mut self.rooms, &self.own)
+        PRIVATE.is_built && self.file.take_recovered(&mut self.rooms, &self.own)
     }
 
     /// Starts writing the changes, and returns the file.
     pub(crate) fn store(&mut self) -> Option<&StateFile> {
         self.file.store(&self.rooms);
-        features::PRIVATE.is_built.then_some(self.file.state_file())
+        PRIVATE.is_built.then_some(self.file.state_file())
     }
 
     /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its
     /// command first.
     pub(crate) fn open_when_stored(&mut self) {
-        if features::PRIVATE.is_built {
+        if PRIVATE.is_built {
             self.file.await_write();
         }
     }

@@ -2,15 +2,11 @@
 //! last seen. The roster shows these facts beside those that the owners have signed.
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Nick, Role, label, names::look};
 
 use super::limits;
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Nick, Role, label, names::look},
-    },
-    engine::api::roster::Device,
-};
+use crate::engine::api::roster::Device;
 
 /// The sightings of the devices of one room.
 #[derive(Default)]

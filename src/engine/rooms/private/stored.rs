@@ -4,6 +4,11 @@
 //! Each room's record has its notice and its forks.
 
 use prost::Message as _;
+use warren_model::{
+    Role, Room,
+    invitation::secret::{Secret, Seed, Ticket},
+    recovery_code::RecoveryCode,
+};
 
 use super::{
     Access, Identity,
@@ -15,14 +20,7 @@ use super::{
     notice::Revision,
     sightings::Sightings,
 };
-use crate::base::{
-    logs,
-    model::{
-        Role, Room,
-        invitation::secret::{Secret, Seed, Ticket},
-        recovery_code::RecoveryCode,
-    },
-};
+use crate::base::logs;
 
 /// The first line of the file.
 const MAGIC: &[u8] = b"warren private rooms 1\n";

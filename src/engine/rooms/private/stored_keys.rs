@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 
+use warren_base::protobuf::{Fields, Value};
+use warren_model::derivation::Derivation;
+
 use super::{
     epoch::{Epoch, open_in_place},
     frame::{SALT_BYTES, StoredFrame},
     key_ring::KeyRing,
-    keys::{Derivation, decrypt, encrypt, random},
+    keys::{decrypt, encrypt, random},
 };
-use crate::base::protobuf::{Fields, Value};
 
 /// The tag of `envelope` in `FramePlaintext`.
 const ENVELOPE_TAG: u64 = 1;
@@ -75,8 +77,7 @@ mod tests {
     #[test]
     fn a_stored_frame_opens_under_an_earlier_key() {
         let epoch = Epoch::new(&[1; 32]).expect("a key");
-        let frame =
-            epoch.seal(crate::base::model::Timestamp::from_ms(1), true, b"\x0a\x02hi").expect("a frame");
+        let frame = epoch.seal(warren_model::Timestamp::from_ms(1), true, b"\x0a\x02hi").expect("a frame");
         assert_eq!(keys(2, &[1]).envelope(&frame, &mut Vec::new()), Some(&b"hi"[..]));
         assert_eq!(keys(2, &[]).envelope(&frame, &mut Vec::new()), None);
     }

@@ -9,8 +9,7 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
-
-use crate::base::model::{MessageId, Room};
+use warren_model::{MessageId, Room};
 
 /// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. At the limit
 /// the oldest entry is evicted, and the next message of the peer that it was for creates it again.

@@ -1,9 +1,9 @@
 use std::{collections::HashSet, net::Ipv4Addr};
 
 use proptest::prelude::*;
+use warren_base::testing::effort;
 
 use super::*;
-use crate::tests::effort;
 
 const NOON: u64 = 1_800_000_000_000;
 const SECOND: u64 = 1000;

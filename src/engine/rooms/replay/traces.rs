@@ -12,8 +12,9 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_model::{Timestamp, limits::CLOCK_AHEAD};
 
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use crate::engine::rooms::limits;
 
 /// A map to numbers that stores only a salted hash of each key, so that an entry is small whatever its key
 /// is.
@@ -103,13 +104,13 @@ impl Traces {
                 return false;
             }
         }
-        !(self.has_dropped_far_future && is_ahead(time, limits::CLOCK_AHEAD))
+        !(self.has_dropped_far_future && is_ahead(time, CLOCK_AHEAD))
     }
 
     /// Drops the timestamps that are further ahead than any honest clock. Returns whether there were any.
     fn drop_far_future(&mut self, now: Timestamp) -> bool {
         let before = self.latest.len();
-        let latest_honest = now.ahead(limits::CLOCK_AHEAD).bits();
+        let latest_honest = now.ahead(CLOCK_AHEAD).bits();
         self.latest.numbers.retain(|_, latest| *latest <= latest_honest);
         let has_dropped = self.latest.len() < before;
         self.has_dropped_far_future |= has_dropped;

@@ -20,31 +20,30 @@ use async_channel::Receiver;
 pub(super) use self::outbound::Outbound;
 pub(crate) use self::outbound::Read;
 pub(crate) use super::bridged_message::BridgedMessage;
+use warren_model::{
+    Room,
+    cursor::{Author, Mark, author_of},
+    dating::Steady,
+    large::Large,
+    leaf,
+    space::Cost,
+};
+
 use super::{
     sending::{Arrival, Outcome, Progress, Sending, swap_marks},
     shared::Shared,
 };
-use crate::{
-    base::model::{
-        Room,
-        cursor::{Author, Mark, author_of},
-        dating::Steady,
-        large::Large,
-        leaf,
-        space::Cost,
-    },
-    engine::{
-        api::{Answer, Refusal},
-        rooms::{
-            history::{
-                ledger::{
-                    Ledger,
-                    link_progress::{LinkProgress, scope_hash},
-                },
-                log::NewValue,
+use crate::engine::{
+    api::{Answer, Refusal},
+    rooms::{
+        history::{
+            ledger::{
+                Ledger,
+                link_progress::{LinkProgress, scope_hash},
             },
-            limits,
+            log::NewValue,
         },
+        limits,
     },
 };
 

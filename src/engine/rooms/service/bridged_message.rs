@@ -2,12 +2,12 @@
 //! `sending/staging.rs` publishes them at the other end. A message has no signature, since the connection
 //! proves its sender.
 
-use crate::{
-    base::model::{Data, large::reference_in, leaf},
-    engine::rooms::{
-        provenance::{Source, Voucher},
-        series::Value,
-    },
+use warren_model::{
+    Data,
+    large::reference_in,
+    leaf,
+    provenance::{Source, Voucher},
+    series::Value,
 };
 
 /// Bytes that a message costs besides its subject and payload: about what it takes in memory.

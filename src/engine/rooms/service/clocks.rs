@@ -10,25 +10,16 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::{
-    base::{
-        clocks::SteadyClock,
-        model::{
-            MessageId, Timestamp,
-            batch::{Batch, Origin},
-            dating::{Dating, Steady, millis},
-            limits::CLOCKS_AGREE,
-        },
-    },
-    engine::{
-        limits::HISTORY_YOUNG,
-        rooms::{
-            clock::PersistentClock,
-            envelope::{Envelope, Header},
-            limits,
-        },
-    },
+use warren_model::{
+    MessageId, Timestamp,
+    batch::{Batch, Origin},
+    clocks::SteadyClock,
+    dating::{Dating, Steady, millis},
+    envelope::{Envelope, Header},
+    limits::{CLOCK_AHEAD, CLOCKS_AGREE},
 };
+
+use crate::engine::{limits::HISTORY_YOUNG, rooms::clock::PersistentClock};
 
 /// The time of the event that is being handled. No other part of the rooms reads a clock.
 pub(crate) struct Clocks {
@@ -142,7 +133,7 @@ impl Clocks {
     /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send such a
     /// message for ever.
     pub(super) fn is_future(&self, time: Timestamp) -> bool {
-        time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
+        time > self.hybrid.now().ahead(CLOCK_AHEAD)
     }
 
     /// Whether a timestamp is close to the present. That decides only how long the node keeps looking for the

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use super::privacy::Privacy;
-use crate::{
-    base::model::{Room, leaf, words::Words},
-    engine::rooms::{
-        envelope::{self, Body, peek},
-        history::sieve::Codec,
-        private::StoredKeys,
-    },
+use warren_model::{
+    Room,
+    envelope::{self, Body, peek},
+    leaf,
+    words::Words,
 };
+
+use super::privacy::Privacy;
+use crate::engine::rooms::{history::sieve::Codec, private::StoredKeys};
 
 struct RoomCodec {
     /// `None` in a public room.

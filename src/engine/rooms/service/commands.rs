@@ -2,6 +2,14 @@
 //! that owns the state. The methods that read the log are in `listing.rs`, `search.rs` and `readers.rs`.
 
 use libp2p::PeerId;
+use warren_base::{faults::FaultList, memory::Usage};
+use warren_model::{
+    HistoryExtent, Nick, Room,
+    dating::{Steady, millis},
+    features,
+    invitation::secret::RoomId,
+    large::PayloadId,
+};
 
 use super::{
     Context, Rooms,
@@ -11,26 +19,13 @@ use super::{
     membership::{Membership, RosterEditor},
     room_log::RoomLog,
 };
-use crate::{
-    base::{
-        faults::FaultList,
-        features,
-        memory::Usage,
-        model::{
-            HistoryExtent, Nick, Room,
-            dating::{Steady, millis},
-            invitation::secret::RoomId,
-            large::PayloadId,
-        },
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Refusal, SendMode, Submission,
+        revising::ReviseRequest,
+        roster::{Device, Roster},
     },
-    engine::{
-        api::{
-            Answer, AnswerSender, Refusal, SendMode, Submission,
-            revising::ReviseRequest,
-            roster::{Device, Roster},
-        },
-        rooms::Settings,
-    },
+    rooms::Settings,
 };
 
 impl Rooms {

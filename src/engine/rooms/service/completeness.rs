@@ -4,18 +4,14 @@
 
 use std::sync::Arc;
 
+use warren_model::{Room, Timestamp, features};
+
 use super::{bridge::Bridge, shared::Shared};
-use crate::{
-    base::{
-        features,
-        model::{Room, Timestamp},
-    },
-    engine::{
-        api::{Event, feed::Feed},
-        rooms::history::{
-            Entry,
-            ledger::unreadable::{Summary, Unreadable},
-        },
+use crate::engine::{
+    api::{Event, feed::Feed},
+    rooms::history::{
+        Entry,
+        ledger::unreadable::{Summary, Unreadable},
     },
 };
 

@@ -11,20 +11,18 @@ use std::{task::Poll, time::Instant};
 
 use async_channel::Sender;
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, spans::Span};
+use warren_model::{Room, Timestamp};
 
 use self::handover::Handover;
 use super::{Context, sending::Sending, shared::Shared};
-use crate::{
-    base::model::{Room, Timestamp, spans::Span},
-    engine::{
-        api::{Answer, Refusal, reply},
-        limits::{DELIVERY, DELIVERY_LOOK, HISTORY_YOUNG},
-        rooms::{
-            history::{exchange::Ended, limits::HISTORY_DELAY, sweep::Sweep},
-            limits,
-        },
+use crate::engine::{
+    api::{Answer, Refusal, reply},
+    limits::{DELIVERY, DELIVERY_LOOK, HISTORY_YOUNG},
+    rooms::{
+        history::{exchange::Ended, limits::HISTORY_DELAY, sweep::Sweep},
+        limits,
     },
-    net::gossip::Router,
 };
 
 /// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.

@@ -12,24 +12,27 @@ use std::net::IpAddr;
 use libp2p::PeerId;
 
 pub(super) use self::fetched::Fetched;
+use warren_gossip::internal::RawMessage;
+use warren_model::{
+    MessageId, Room, Timestamp,
+    batch::Origin,
+    envelope::{Body, Envelope, Key, OpenError, Unverified, marks},
+    limits::{CLOCK_AHEAD, TEXT_BYTES},
+    metrics::Validation,
+};
+
 use super::{Context, recovered::accept_replacements, retaining, shared::Shared};
 use crate::{
-    base::{
-        logs,
-        metrics::Validation,
-        model::{MessageId, Room, Timestamp, batch::Origin, limits::TEXT_BYTES},
-    },
+    base::logs,
     engine::{
         api::Stats,
         rooms::{
-            envelope::{Body, Envelope, OpenError, Unverified, marks},
-            history::{Entry, Key},
+            history::Entry,
             limits, plain,
             private::Source,
             replay::{Arrival, Freshness, Replay, Seen},
         },
     },
-    net::gossip::RawMessage,
 };
 
 /// The filters against replayed and repeated messages.
@@ -372,7 +375,7 @@ fn validate_as_keeper(
         return Err(Validation::Known);
     }
     let now = shared.clocks.time();
-    if time < shared.log.compared_since(room, &shared.clocks) || time > now.ahead(limits::CLOCK_AHEAD) {
+    if time < shared.log.compared_since(room, &shared.clocks) || time > now.ahead(CLOCK_AHEAD) {
         return Err(Validation::Stale);
     }
     if should_store {

@@ -16,11 +16,10 @@ pub(super) use self::{
     presence::{MissingMark, Neighbour, Presence},
     subscription::Codecs,
 };
-use crate::{
-    base::model::{OfflineAfter, Room, limits::ROOMS, spans::Span},
-    engine::rooms::{limits, members::Members, private::Source},
-    net::gossip::{Router, TopicId},
-};
+use warren_gossip::internal::{Router, TopicId, spans::Span};
+use warren_model::{OfflineAfter, Room, limits::ROOMS};
+
+use crate::engine::rooms::{limits, members::Members, private::Source};
 
 /// The joined rooms, by name and in order.
 pub(crate) struct JoinedRooms {

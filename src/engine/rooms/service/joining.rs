@@ -8,15 +8,14 @@
 //! A node knows a private room if it has a record of it, which holds the keys or an invitation. The names of
 //! private rooms are recorded separately, so that a room does not become public when its record is lost.
 
+use warren_model::{
+    Role, Room, Secret, features, invitation::terms::Terms, recovery_code::RecoveryCode,
+    roster_name::RosterName,
+};
+
 use super::{Context, Intent, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            Role, Room, Secret, invitation::terms::Terms, recovery_code::RecoveryCode,
-            roster_name::RosterName,
-        },
-    },
+    base::logs,
     engine::api::{Answer, AnswerSender, Refusal},
 };
 

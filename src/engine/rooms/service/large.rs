@@ -1,21 +1,18 @@
 //! Collects the references to large payloads that enter a room's log. The node takes the references from
 //! here, and passes them to the store that fetches and keeps large payloads.
 
-use super::{Rooms, privacy::decode_batch, shared::Shared};
-use crate::{
-    base::{
-        features,
-        model::{
-            MessageId, Room, Timestamp,
-            batch::{Batch, Origin},
-            cursor::Author,
-            dating::Steady,
-            large::PayloadId,
-            leaf,
-        },
-    },
-    engine::rooms::history::Entry,
+use warren_model::{
+    MessageId, Room, Timestamp,
+    batch::{Batch, Origin},
+    cursor::Author,
+    dating::Steady,
+    features,
+    large::PayloadId,
+    leaf,
 };
+
+use super::{Rooms, privacy::decode_batch, shared::Shared};
+use crate::engine::rooms::history::Entry;
 
 /// The changes of the log that the store of large payloads has yet to get.
 #[derive(Default)]

@@ -2,6 +2,8 @@
 //! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
 
 use libp2p::PeerId;
+use warren_base::memory;
+use warren_model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady, features};
 
 use super::{
     Rooms,
@@ -10,18 +12,12 @@ use super::{
     shared::Shared,
     tasks::{self, Task},
 };
-use crate::{
-    base::{
-        features, memory,
-        model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady},
-    },
-    engine::{
-        api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
-        rooms::history::{
-            History, limits,
-            query::{Found, Query},
-            sieve::Wanted,
-        },
+use crate::engine::{
+    api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
+    rooms::history::{
+        History, limits,
+        query::{Found, Query},
+        sieve::Wanted,
     },
 };
 

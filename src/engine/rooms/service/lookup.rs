@@ -1,22 +1,21 @@
 //! Finds the chat message that a user wants to reply to, edit or delete, for `Sending::revise`. The history
 //! is searched page by page, on the disk if the node has one.
 
+use warren_model::{Message, Room};
+
 use super::{
     presentation::{may_contain_message, messages_of},
     shared::Shared,
     tasks::{self, Task},
 };
-use crate::{
-    base::model::{Message, Room},
-    engine::{
-        api::{
-            Answer, AnswerSender, Earlier, Refusal, reply,
-            revising::{FoundMessage, MessageSelector, ReviseAction, ReviseRequest},
-        },
-        rooms::history::{
-            Entry,
-            query::{AFTER_ALL, Query},
-        },
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Earlier, Refusal, reply,
+        revising::{FoundMessage, MessageSelector, ReviseAction, ReviseRequest},
+    },
+    rooms::history::{
+        Entry,
+        query::{AFTER_ALL, Query},
     },
 };
 

@@ -31,6 +31,11 @@ use std::{collections::VecDeque, time::Instant};
 use libp2p::{PeerId, identity::Keypair};
 
 pub(crate) use self::roster_editor::RosterEditor;
+use warren_base::optional::Optional;
+use warren_gossip::internal::TopicId;
+use warren_model::{Nick, Pass, Room, features, leaf::LeafRoom, spelling};
+use warren_net::internal::protocols::Streams;
+
 use self::{admissions::Admissions, names::Names, visits::Visits};
 use super::{
     Context, RoomEvent,
@@ -41,16 +46,11 @@ use super::{
     privacy::{Privacy, entry::Intent},
 };
 use crate::{
-    base::{
-        features::{self, Optional},
-        logs,
-        model::{Nick, Room, leaf::LeafRoom, spelling},
-    },
+    base::logs,
     engine::{
         api::{Event, EventBus, Refusal},
-        rooms::{Settings, history::Pass, members::Members, private::PrivateRooms},
+        rooms::{Settings, members::Members, private::PrivateRooms},
     },
-    net::{gossip::TopicId, protocols::Streams},
 };
 
 /// The rooms that this node is in, their members, and the rules for who may speak there.

@@ -7,13 +7,11 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_base::store::StateFile;
+use warren_model::{MuteError, Nick, Room, Timestamp, features, leaf};
 
 use crate::{
-    base::{
-        features, logs,
-        model::{MuteError, Nick, Room, Timestamp, leaf},
-        store::StateFile,
-    },
+    base::logs,
     engine::rooms::{
         Settings,
         authors::{AuthorRates, Authors},

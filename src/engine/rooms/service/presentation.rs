@@ -1,20 +1,16 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without repeats and
 //! the messages of muted peers. The readers, the listings of the history and the searches all use it.
 
+use warren_model::{
+    Content, Message, MessageId, MessageRef, Room, Timestamp,
+    batch::{Batch, Origin},
+    features,
+};
+
 use super::{privacy::decode_batch, repeats, shared::Shared};
-use crate::{
-    base::{
-        features,
-        model::{
-            Content, Message, MessageId, Room, Timestamp,
-            batch::{Batch, Origin},
-            links::MessageRef,
-        },
-    },
-    engine::{
-        api::Earlier,
-        rooms::history::{Entry, limits::QUERY_ENTRIES},
-    },
+use crate::engine::{
+    api::Earlier,
+    rooms::history::{Entry, limits::QUERY_ENTRIES},
 };
 
 /// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.

@@ -10,24 +10,24 @@ mod rosters;
 use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
+use warren_base::store::{StateFile, Written};
+use warren_model::{
+    Room, Timestamp,
+    batch::{Batch, Origin},
+    envelope::{self, Envelope, OpenError, Unverified},
+    features,
+    names::look,
+    recovery_code::CodeGuard,
+};
+use warren_net::internal::protocols::Streams;
 
 use super::clocks::Clocks;
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            Room, Timestamp,
-            batch::{Batch, Origin},
-            names::look,
-            recovery_code::CodeGuard,
-        },
-        store::{StateFile, Written},
-    },
+    base::logs,
     engine::{
         api::Refusal,
         rooms::{
             Settings,
-            envelope::{self, Envelope, OpenError, Unverified},
             history::Entry,
             known_names::KnownNames,
             noted_names::NotedNames,
@@ -35,7 +35,6 @@ use crate::{
         },
         settings::is_lobby,
     },
-    net::protocols::Streams,
 };
 
 /// The private rooms, and the names that are known to be private or public.
@@ -449,7 +448,7 @@ pub(super) fn decode_batch(
     entry: &Entry,
     origin: Origin,
 ) -> Option<Batch> {
-    Some(Batch::of_entry(decode_envelope(private_rooms, room, entry)?, entry, origin))
+    Some(entry.batch(decode_envelope(private_rooms, room, entry)?, origin))
 }
 
 /// Decodes the envelope of a stored message.

@@ -12,20 +12,20 @@ use libp2p::{
     Multiaddr, PeerId,
     identity::{Keypair, SigningError},
 };
+use warren_base::protobuf::write_varints;
+use warren_gossip::internal::{PublishError, RawMessage, Router, TopicId, spans::SequenceNumber};
+use warren_model::{
+    Collector, Content, Data, MessageId, Room, Timestamp, Version,
+    dating::{Steady, age, millis},
+    envelope::{self, Body, Envelope, Header, links::Draft, seal_with_header},
+    features,
+    limits::TEXT_BYTES,
+    recovery_code::{Channel, CodeGuard},
+};
 
 use super::{Context, joined::JoinedRoom, membership::Membership, privacy::Privacy};
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            Collector, Content, Data, MessageId, Room, Timestamp,
-            cursor::SequenceNumber,
-            dating::{Steady, age, millis},
-            limits::TEXT_BYTES,
-            recovery_code::{Channel, CodeGuard},
-        },
-        protobuf::write_varints,
-    },
+    base::logs,
     engine::{
         api::{Answer, Refusal, Submission, reply},
         limits::DELIVERY,
@@ -33,15 +33,12 @@ use crate::{
             Settings,
             clock::PersistentClock,
             endings::{Endings, Identity},
-            envelope::{self, Body, Envelope, Header, links::Draft, seal_with_header},
-            history::version::Version,
             limits,
             plain::Signer,
             private::Access,
             replay::Echoes,
         },
     },
-    net::gossip::{PublishError, RawMessage, Router, TopicId},
 };
 
 /// An envelope states the age of its run if the age implied by its timestamp is wrong by more than this.

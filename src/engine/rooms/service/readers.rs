@@ -19,6 +19,14 @@ pub(super) use self::{
     held::{AwaitedNews, offer_held},
     retained::with_envelopes,
 };
+use warren_base::flat::FlatMap;
+use warren_model::{
+    Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::{Position, author_of},
+    leaf,
+};
+
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
@@ -26,16 +34,7 @@ use super::{
     shared::Shared,
 };
 use crate::{
-    base::{
-        flat::FlatMap,
-        logs,
-        model::{
-            Room, Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{Position, author_of},
-            leaf,
-        },
-    },
+    base::logs,
     engine::{
         api::{
             Answer, Event, Refusal, Start,

@@ -1,28 +1,24 @@
 //! Adds the messages to the log that gossip has not delivered directly: those from a neighbour's history, and
-//! the [replacements](crate::base::model::links) of edited or deleted messages.
+//! the [replacements](warren_model::links) of edited or deleted messages.
 
 use std::time::Duration;
 
 use libp2p::PeerId;
+use warren_gossip::internal::message_id;
+use warren_model::{
+    Room,
+    batch::{Batch, Origin},
+    envelope::Header,
+    metrics::Recall,
+};
 
 use super::{Context, clocks::Clocks, room_log::LoggedRoom, shared::Shared};
 use crate::{
-    base::{
-        logs,
-        metrics::Recall,
-        model::{
-            Room,
-            batch::{Batch, Origin},
-        },
-    },
+    base::logs,
     engine::{
         limits::HISTORY_YOUNG,
-        rooms::{
-            envelope::Header,
-            history::{Entry, limits::BORROWED_TIME_LAG},
-        },
+        rooms::history::{Entry, limits::BORROWED_TIME_LAG},
     },
-    net::gossip::message_id,
 };
 
 /// Time for which the report of an age may have travelled. So the earlier start of a node may have had a message
@@ -144,7 +140,7 @@ pub(super) fn accept_version(
     let mut entry = Entry::of(&envelope, id, data);
     entry.said = shared.clocks.date_by_time(entry.shown_ms());
     entry.arrived = shared.clocks.steady();
-    let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
+    let batch = entry.batch(envelope, Origin::Earlier);
     shared.log.replace(room, &batch, &entry, &shared.clocks);
 
     // Gossip must no longer pass on the versions that this one replaces.

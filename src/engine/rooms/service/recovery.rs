@@ -19,21 +19,22 @@ use libp2p::PeerId;
 
 use self::overdue::OverdueMembers;
 pub(super) use self::supply::run_errand;
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::Router;
+use warren_model::{Pass, Room, Timestamp, features, metrics::Recall};
+use warren_net::internal::{
+    connections::limits::{CONNECTION_YOUNG, ROOM_LINKS},
+    protocols::{StreamEvent, Streams},
+};
+
 use super::{Context, intake::Fetched, shared::Shared};
 use crate::{
-    base::{
-        features,
-        flat::FlatMap,
-        logs,
-        metrics::Recall,
-        model::{Room, Timestamp},
-    },
+    base::logs,
     engine::{
         api::Stats,
         limits::HISTORY_YOUNG,
         rooms::{
             history::{
-                Pass,
                 limits::{HISTORY_FIRST, RETAINED_SUBJECTS},
                 link::{DataRequest, Link, Need},
                 log::Remembered,
@@ -45,11 +46,6 @@ use crate::{
             limits,
             order::{Neighbours, Order, Question},
         },
-    },
-    net::{
-        connections::limits::{CONNECTION_YOUNG, ROOM_LINKS},
-        gossip::Router,
-        protocols::{StreamEvent, Streams},
     },
 };
 

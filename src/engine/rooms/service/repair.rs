@@ -3,31 +3,28 @@
 
 use std::mem;
 
+use warren_gossip::internal::message_id;
+use warren_model::{
+    Room, Timestamp,
+    batch::Origin,
+    cursor::{SkippedRange, author_of},
+    dating::{Dating, Steady},
+    features,
+};
+
 use super::{
     Context,
     recovered::{Fetch, accept_recovered, accept_replacements},
     shared::Shared,
 };
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            batch::{Batch, Origin},
-            cursor::{SkippedRange, author_of},
-            dating::{Dating, Steady},
-        },
+use crate::engine::{
+    api::feed::Feed,
+    rooms::history::{
+        Entry,
+        limits::{HISTORY_FIRST, QUERY_BYTES},
+        query::{Query, Want},
+        service::Ended,
     },
-    engine::{
-        api::feed::Feed,
-        rooms::history::{
-            Entry,
-            limits::{HISTORY_FIRST, QUERY_BYTES},
-            query::{Query, Want},
-            service::Ended,
-        },
-    },
-    net::gossip::message_id,
 };
 
 /// Gives the disk the envelope with the index `at` of an exchange, if that is a valid message which the disk has
@@ -82,7 +79,7 @@ pub(super) fn accept_if_lost(
     notify_late_readers(room, &entry, shared);
     // The lost message may be a deletion, whose original is back already.
     accept_replacements(room, &envelope.header, shared, cx);
-    let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
+    let batch = entry.batch(envelope, Origin::Earlier);
     shared.log.keep_for_members(room, &batch, &shared.membership, &shared.clocks);
     let record = shared.log.logged(room).and_then(|state| state.order.ledger.get(run));
     if shared.membership.moderation().denies(&author) {

@@ -7,19 +7,16 @@
 
 use std::time::Duration;
 
-use super::shared::Shared;
-use crate::{
-    base::model::{
-        Content, Room,
-        batch::{Batch, Crossing},
-        cursor::SourceRange,
-        dating::{Steady, millis},
-    },
-    engine::rooms::{
-        history::ledger::sources::Hour,
-        provenance::{Epoch, Provenance, Source},
-    },
+use warren_model::{
+    Content, Room,
+    batch::{Batch, Crossing},
+    cursor::SourceRange,
+    dating::{Steady, millis},
+    provenance::{Epoch, Provenance, Source},
 };
+
+use super::shared::Shared;
+use crate::engine::rooms::history::ledger::sources::Hour;
 
 /// The shortest time for which a silent run is remembered, even with a shorter `--keep`. By default, other
 /// nodes keep its messages that long, and can send them again.

@@ -3,20 +3,19 @@
 //! can stay.
 
 use libp2p::PeerId;
+use warren_model::{
+    Content, Data, Room,
+    batch::Origin,
+    cursor::author_of,
+    envelope::{Body, Envelope},
+    features, leaf,
+    space::Cost,
+};
 
 use super::{privacy::decode_batch, shared::Shared};
-use crate::{
-    base::{
-        features,
-        model::{Content, Data, Room, batch::Origin, cursor::author_of, leaf, space::Cost},
-    },
-    engine::{
-        api::Refusal,
-        rooms::{
-            envelope::{Body, Envelope},
-            history::log::NewValue,
-        },
-    },
+use crate::engine::{
+    api::Refusal,
+    rooms::history::log::{NewValue, capacity::cost_of_value},
 };
 
 /// Refuses a client's message if it is a retained value that does not fit. `envelope_bytes` is its size as it
@@ -65,7 +64,7 @@ fn fits(room: &Room, author: &PeerId, data: &Data, envelope_bytes: usize, shared
     if !history.is_on() {
         return true;
     }
-    let cost = Cost::of_value(envelope_bytes, data.is_large());
+    let cost = cost_of_value(envelope_bytes, data.is_large());
     let value = NewValue { author: author_of(author), subject: data.subject.hash(), cost };
     history.admits(room, value, shared.log.retained_space(room), Cost::default())
 }

@@ -24,39 +24,41 @@ use libp2p::PeerId;
 
 use self::{left::LeftRooms, store::Store};
 pub(super) use self::{rooms::LoggedRoom, store::Restored};
+use warren_base::{
+    accounts::Account,
+    faults::{FaultList, Kind, faults},
+    flat::FlatMap,
+    memory::{Pressure, Share, Usage, limits::MESSAGES},
+    optional::Optional,
+};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Content, Keep, Message, MessageId, Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::author_of,
+    dating::{Dating, Steady, millis},
+    envelope::Key,
+    features,
+    metrics::Recall,
+};
+
 use super::{
     Context, Rooms,
     clocks::Clocks,
     membership::Membership,
     privacy::{Privacy, decode_stored},
 };
-use crate::{
-    base::{
-        accounts::Account,
-        faults::{FaultList, Kind, faults},
-        features::{self, Optional},
-        flat::FlatMap,
-        memory::{Pressure, Share, Usage, limits::MESSAGES},
-        metrics::Recall,
-        model::{
-            Content, Keep, Message, MessageId, Room, Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{SequenceNumber, author_of},
-            dating::{Dating, Steady, millis},
-        },
+use crate::engine::rooms::{
+    Settings, endings,
+    history::{
+        Entry, History,
+        ledger::undelivered::StoredMessage,
+        limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
+        query::Found,
+        record::{ExpiryContext, Write},
     },
-    engine::rooms::{
-        Settings, endings,
-        history::{
-            Entry, History, Key,
-            ledger::undelivered::StoredMessage,
-            limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
-            query::Found,
-            record::{ExpiryContext, Write},
-        },
-        limits,
-        order::Order,
-    },
+    limits,
+    order::Order,
 };
 
 /// The budget for the messages that wait for earlier ones, in all rooms together, is

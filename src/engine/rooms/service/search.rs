@@ -2,23 +2,21 @@
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
 //! Instead, the database's thread leaves out most messages that lack the words.
 
+use warren_model::{Room, Timestamp, cursor::author_of, envelope::peek, words::Words};
+
 use super::{Rooms, presentation::messages_of, shared::Shared};
-use crate::{
-    base::model::{Room, Timestamp, cursor::author_of, words::Words},
-    engine::{
-        api::{
-            Answer, AnswerSender, Earlier, Refusal, reply,
-            search::{Bookmark, Search},
+use crate::engine::{
+    api::{
+        Answer, AnswerSender, Earlier, Refusal, reply,
+        search::{Bookmark, Search},
+    },
+    rooms::{
+        history::{
+            Entry,
+            query::{Found, Query},
+            sieve::Wanted,
         },
-        rooms::{
-            envelope::peek,
-            history::{
-                Entry,
-                query::{Found, Query},
-                sieve::Wanted,
-            },
-            private::Source,
-        },
+        private::Source,
     },
 };
 

@@ -21,6 +21,20 @@ use smol::future;
 use self::staging::Staging;
 pub(crate) use self::staging::{Arrival, Outcome, Progress};
 pub(super) use self::{dispatch::NO_CLIENT, staging::swap_marks};
+use warren_base::{flat::FlatMap, optional::Optional};
+use warren_gossip::internal::{
+    limits::PUBLISH_PATIENCE,
+    message_id,
+    spans::{SequenceNumber, Span},
+};
+use warren_model::{
+    Content, MessageId, Room,
+    batch::{Batch, Origin},
+    envelope::{Body, Envelope, links::Draft},
+    features, id_in_batch,
+};
+use warren_net::internal::protocols::Streams;
+
 use super::{
     Context,
     publisher::{OpenBatch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
@@ -29,31 +43,14 @@ use super::{
     shared::Shared,
     writers::VersionLookups,
 };
-use crate::{
-    base::{
-        features::{self, Optional},
-        flat::FlatMap,
-        model::{
-            Content, MessageId, Room,
-            batch::{Batch, Origin},
-            cursor::SequenceNumber,
-            spans::Span,
-        },
-    },
-    engine::{
-        api::{Answer, Refusal, SendMode, Submission, id_in_batch, limits::SEND_MESSAGES_TIME, reply},
-        rooms::{
-            Settings,
-            endings::{self, Endings},
-            envelope::{Body, Envelope, links::Draft},
-            history::{Entry, archive::QueueSpace, inquiry::Inquiries},
-            limits,
-            outbox::{self, Outbox},
-        },
-    },
-    net::{
-        gossip::{limits::PUBLISH_PATIENCE, message_id},
-        protocols::Streams,
+use crate::engine::{
+    api::{Answer, Refusal, SendMode, Submission, limits::SEND_MESSAGES_TIME, reply},
+    rooms::{
+        Settings,
+        endings::{self, Endings},
+        history::{Entry, archive::QueueSpace, inquiry::Inquiries},
+        limits,
+        outbox::{self, Outbox},
     },
 };
 

@@ -7,25 +7,29 @@ mod tests;
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_gossip::internal::Router;
+use warren_model::{
+    Room,
+    batch::Batch,
+    dating::Steady,
+    envelope::{Class, Key},
+    features, leaf,
+};
 
 use super::{Context, clocks::Clocks, codec::codec_of, membership::Membership, room_log::RoomLog};
 use crate::{
-    base::{
-        features, logs,
-        model::{Room, batch::Batch, dating::Steady, leaf},
-    },
+    base::logs,
     engine::{
         api::{Earlier, Refusal},
         rooms::{
             history::{
-                Class, Entry, Exchanges, Key,
+                Entry, Exchanges,
                 service::delay,
                 sieve::{Shortcuts, Sieve, Wanted},
             },
             replay::Echoes,
         },
     },
-    net::gossip::Router,
 };
 
 pub(crate) struct Shared {

@@ -9,6 +9,18 @@
 
 use std::mem;
 
+use warren_model::{
+    Content, DELETED, DELETION_TEXT, MessageRef, Room,
+    cursor::author_of,
+    edited_text,
+    envelope::{
+        Body, Envelope,
+        links::{Change, Draft, correction_item},
+    },
+    features,
+    limits::EDITS,
+};
+
 use super::{
     Context,
     recovery::Recovery,
@@ -16,26 +28,11 @@ use super::{
     shared::Shared,
     tasks::{self, Suspended, Task},
 };
-use crate::{
-    base::{
-        features,
-        model::{
-            Content, Room,
-            cursor::author_of,
-            links::{DELETED, DELETION_TEXT, MessageRef, edited_text},
-        },
-    },
-    engine::{
-        api::SendMode,
-        rooms::{
-            envelope::{
-                Body, Envelope,
-                links::{Change, Draft, correction_item},
-            },
-            history::query::{AFTER_ALL, Found, Query},
-            limits,
-            private::Source,
-        },
+use crate::engine::{
+    api::SendMode,
+    rooms::{
+        history::query::{AFTER_ALL, Found, Query},
+        private::Source,
     },
 };
 
@@ -142,7 +139,7 @@ impl StrayEdits {
         );
         if links.revision == DELETED {
             // One deletion lists at most `limits::EDITS` edits.
-            for items in message_edits.chunks(limits::EDITS.into()) {
+            for items in message_edits.chunks(EDITS.into()) {
                 self.deletions.push(Change::repeated_deletion(message, envelope, &items.concat()));
             }
         }

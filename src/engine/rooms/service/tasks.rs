@@ -12,16 +12,15 @@ use std::{
 
 use futures::channel::oneshot;
 use smol::future::{self, Boxed};
+use warren_base::mutex::Mutex;
+use warren_model::{Room, features};
 
 use super::{Rooms, shared::Shared};
-use crate::{
-    base::{features, model::Room, mutex::Mutex},
-    engine::{
-        api::{Answer, AnswerSender, Refusal, reply},
-        rooms::history::{
-            query::{Found, Query},
-            sieve::Wanted,
-        },
+use crate::engine::{
+    api::{Answer, AnswerSender, Refusal, reply},
+    rooms::history::{
+        query::{Found, Query},
+        sieve::Wanted,
     },
 };
 

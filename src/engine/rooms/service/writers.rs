@@ -8,19 +8,14 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::Router;
+use warren_model::{Content, Room, Version};
 
 use super::shared::Shared;
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Content, Room},
-    },
-    engine::rooms::history::{
-        inquiry::{Inquiries, Question, Step},
-        limits,
-        version::Version,
-    },
-    net::gossip::Router,
+use crate::engine::rooms::history::{
+    inquiry::{Inquiries, Question, Step},
+    limits,
 };
 
 /// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.

@@ -9,19 +9,18 @@ mod following;
 use std::{collections::BTreeSet, num::NonZeroU32, sync::Arc, task::Context};
 
 use futures::task::AtomicWaker;
+use warren_base::{
+    base64,
+    hash::sha256_of_secret,
+    mutex::Mutex,
+    spelling::{is_invisible, is_quote},
+    text_input::{self, entries, without_comment},
+};
+use warren_model::Pattern;
+use warren_net::internal::transport::{Chain, ServerConfig};
 
 use super::{MqttPaths, MqttUser};
-use crate::{
-    base::{
-        base64,
-        hash::sha256_of_secret,
-        model::{Pattern, is_invisible, spelling::is_quote},
-        mutex::Mutex,
-        text_input::{self, entries, without_comment},
-    },
-    engine::settings::limits,
-    net::transport::{Chain, ServerConfig},
-};
+use crate::engine::settings::limits;
 
 /// Maximum number of PBKDF2 iterations for a password, since the node does nothing else while it checks one.
 /// `mosquitto_passwd` 2.0 uses 101.

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use warren_net::internal::fuzzing::{round_trip, texts, with_file};
+
 use crate::{
     base::files::{archive::Head, os_text},
     engine::transfers::{limits, part, record::Record, wire::HASH_BYTES},
-    net::fuzzing::{round_trip, texts, with_file},
 };
 
 const SIZE: u64 = 1 << 20;

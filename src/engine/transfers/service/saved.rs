@@ -12,14 +12,14 @@ use std::{
 
 use futures::{FutureExt, channel::oneshot};
 use libp2p::PeerId;
-
-use super::{Record, Slot, State, limits};
-use crate::base::{
+use warren_base::{
     errands::Errands,
     faults::FaultList,
-    files::os_text,
     store::{self, StateFile},
 };
+
+use super::{Record, Slot, State, limits};
+use crate::base::files::os_text;
 
 /// How long the starting node waits for the disk of a received file. If the disk takes longer, the node goes
 /// on without the transfer, and lists it once the disk responds.
@@ -157,8 +157,10 @@ fn slot_of(record: Record) -> Slot {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::peer;
+
     use super::*;
-    use crate::{base::files::TestDir, tests::peer};
+    use crate::base::files::TestDir;
 
     #[test]
     fn a_renumbered_download_keeps_its_partial_file_across_a_restart() {

@@ -15,10 +15,12 @@ use std::{
 use async_channel::Sender;
 use futures::AsyncWriteExt;
 use libp2p::Stream;
+use warren_base::{backoff::Backoff, delay::Delay, timeout::timeout};
+use warren_net::internal::protocols::{Lease, Streams};
 
 use super::ReplySender;
 use crate::{
-    base::{backoff::Backoff, delay::Delay, files::traits::Kind, timeout::timeout},
+    base::files::traits::Kind,
     engine::{
         api::{FileCommand, Pace, Transfer, TransferState as State, route::Route},
         transfers::{
@@ -29,7 +31,6 @@ use crate::{
             worker::Job,
         },
     },
-    net::protocols::{Lease, Streams},
 };
 
 /// The pauses between the offers of one file.

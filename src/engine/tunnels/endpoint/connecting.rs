@@ -13,16 +13,14 @@ use std::{
 
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
+use warren_base::memory;
+use warren_net::internal::transport::limits::DNS_DIAL_STAGGER;
 
 use super::TunnelEnd;
-use crate::{
-    base::memory,
-    engine::{
-        api::{Reason, duplex::Duplex},
-        ports,
-        settings::{Port, Service},
-    },
-    net::transport::limits::DNS_DIAL_STAGGER,
+use crate::engine::{
+    api::{Reason, duplex::Duplex},
+    ports,
+    settings::{Port, Service},
 };
 
 /// A port to which a peer may connect.

@@ -7,12 +7,10 @@ use std::{
 };
 
 use socket2::{Domain, Socket, Type};
+use warren_net::internal::fuzzing::parsed;
 
 use super::TunnelEnd;
-use crate::{
-    engine::tunnels::session::fuzzing::{receive_data, with_channel},
-    net::fuzzing::parsed,
-};
+use crate::engine::tunnels::session::fuzzing::{receive_data, with_channel};
 
 /// The first byte is the size of the frames in which the rest arrives.
 ///

@@ -1,10 +1,9 @@
 //! The fuzz target for the files of saved forwards and of known networks, and its seeds.
 
+use warren_net::internal::fuzzing::{round_trip, texts};
+
 use super::networks;
-use crate::{
-    engine::settings::ForwardRule,
-    net::fuzzing::{round_trip, texts},
-};
+use crate::engine::settings::ForwardRule;
 
 /// Parses the input as both files, and checks their round trips. Returns whether either has an entry.
 pub(crate) fn file(input: &[u8]) -> bool {

@@ -2,13 +2,12 @@
 //! Each line of that file has a peer ID and its list.
 
 use libp2p::PeerId;
+use warren_base::{faults::FaultList, store::StateFile};
+use warren_model::spelling;
 
-use crate::{
-    base::{faults::FaultList, model::spelling, store::StateFile},
-    engine::{
-        proxy::autoconfig::{NETWORKS_BYTES, valid_networks},
-        settings::{Kept, forwards::read_lines},
-    },
+use crate::engine::{
+    proxy::autoconfig::{NETWORKS_BYTES, valid_networks},
+    settings::{Kept, forwards::read_lines},
 };
 
 const HEADER: &str = "warren proxy networks 1";
@@ -78,9 +77,9 @@ pub(super) fn text(lists: &[(PeerId, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*};
+    use warren_base::testing::effort;
 
     use super::*;
-    use crate::tests::effort;
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(effort(64, 256)))]
@@ -89,7 +88,7 @@ mod tests {
         fn the_latest_lists_are_read_back_whatever_a_router_reports(
             reports in vec(r#"((10\.[0-9]\.0\.0/16|fd00::/64|\.[a-z]{1,5}|[a-z";\n]{0,5}) ){0,6}"#, 0..2 * ROUTERS),
         ) {
-            let mut known = KnownNetworks::open(None, &crate::base::fault_list());
+            let mut known = KnownNetworks::open(None, &warren_model::redaction::fault_list());
             for report in &reports {
                 let router = PeerId::random();
                 known.set(router, report);

@@ -10,13 +10,13 @@ use std::{
 };
 
 use smol::future::Boxed;
+use warren_base::{
+    delay::Delay,
+    faults::{Kind, faults},
+};
 
 use crate::{
-    base::{
-        delay::Delay,
-        faults::{Kind, faults},
-        logs,
-    },
+    base::logs,
     engine::{
         api::{Handle, OpenChannel, Refusal},
         limits::NAMED_RETRY_FIRST,

@@ -10,11 +10,11 @@ use std::{
     time::Duration,
 };
 
+use warren_base::{backoff::Backoff, on_thread};
+use warren_model::PeerName;
+
 use super::{ControlClient, CtlError};
-use crate::{
-    app::frontend::json::{Object, Reading, Upgrade},
-    base::{backoff::Backoff, model::PeerName, on_thread},
-};
+use crate::app::frontend::json::{Object, Reading, Upgrade};
 
 /// The pauses before each question. Most commands have ended before the first.
 const PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };

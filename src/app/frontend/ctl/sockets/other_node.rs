@@ -10,11 +10,12 @@ use std::{
 };
 
 use rustix::process::geteuid;
+use warren_model::features;
 
 use super::user_dirs::UserDirs;
 use crate::{
     app::{config::reload::ReadOptions, frontend::users::User},
-    base::{features, standard_streams::print_error},
+    base::standard_streams::print_error,
     engine::settings::{
         Config, IdentitySource, Kept,
         name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},

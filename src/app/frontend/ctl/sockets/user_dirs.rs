@@ -9,9 +9,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::{store, text_input};
+
 use crate::{
     app::{cli::Line, limits::CONFIG_FILE_BYTES},
-    base::{files::os_text, store, text_input},
+    base::files::os_text,
     engine::settings::{IdentitySource, Kept},
 };
 

@@ -1,11 +1,12 @@
 //! Helps `warren up` to apply a changed configuration to a running node, and to decide if it needs a restart.
 
 use tinyjson::JsonValue;
+use warren_base::faults::Kind;
+use warren_model::identity;
 
 use super::super::{CtlError, client::ControlClient};
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{faults::Kind, identity},
     engine::settings::{Config, IdentitySource},
 };
 

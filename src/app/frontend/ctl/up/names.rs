@@ -4,11 +4,11 @@
 //! its hub.
 
 use tinyjson::JsonValue;
+use warren_model::{features, roster_name::are_alike};
 
 use super::super::{CtlError, client::ControlClient, sockets::user_dirs::read};
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{features, model::roster_name::are_alike},
     engine::settings::Kept,
 };
 

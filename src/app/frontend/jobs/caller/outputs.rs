@@ -9,8 +9,9 @@ use rustix::{
     event::{PollFd, PollFlags},
     io::Errno,
 };
+use warren_base::mutex::Mutex;
 
-use crate::{app::frontend::jobs::wire::CHUNK_BYTES, base::mutex::Mutex};
+use crate::app::frontend::jobs::wire::CHUNK_BYTES;
 
 /// Keeps the lines of different boards from being mixed.
 static WRITING: Mutex<()> = Mutex::new(());

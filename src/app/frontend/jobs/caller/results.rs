@@ -13,11 +13,9 @@ use rustix::{
     fs::{AtFlags, FileType, Mode, OFlags},
     io::Errno,
 };
+use warren_model::label;
 
-use crate::{
-    app::frontend::jobs::wire,
-    base::{files, model::label},
-};
+use crate::{app::frontend::jobs::wire, base::files};
 
 pub(super) struct Results<'a> {
     /// The values of `--fetch`.

@@ -11,6 +11,7 @@ use rustix::{
     event::{PollFd, PollFlags},
     io::Errno,
 };
+use warren_base::on_thread;
 
 use super::{
     manifest::Manifest,
@@ -21,11 +22,8 @@ use super::{
     terminal::{self, SavedSettings, is_in_background},
     upload::Upload,
 };
-use crate::{
-    app::frontend::jobs::wire::{
-        self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, Terminal,
-    },
-    base::on_thread,
+use crate::app::frontend::jobs::wire::{
+    self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, Terminal,
 };
 
 /// How often a job that the user has put in the background checks whether it may read the terminal again.

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use prost::Message;
 use rustix::process::Signal;
 use smol::future::block_on;
+use warren_base::on_thread;
 
 use super::terminal;
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
         WAS_INTERRUPTED,
         wire::{FrameWriter, Kind, SIGNALS},
     },
-    base::{on_thread, signals::is_ignored},
+    base::signals::is_ignored,
 };
 
 /// The number of the signal that has made this process abandon its job, or 0.

@@ -9,6 +9,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::channel::oneshot;
 use smol::future::block_on;
+use warren_base::{mutex::Mutex, on_thread, timeout::timeout};
 
 use super::manifest::{Manifest, Source};
 use crate::{
@@ -16,9 +17,6 @@ use crate::{
     base::{
         error_stream::write_error,
         files::{self, os_text},
-        mutex::Mutex,
-        on_thread,
-        timeout::timeout,
     },
 };
 

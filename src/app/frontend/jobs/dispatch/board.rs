@@ -12,13 +12,14 @@ use std::{
 
 use libp2p::PeerId;
 use socket2::Socket;
+use warren_base::delay::Delay;
 
 use super::{
     exchange::{Greeting, HEARTBEAT, RELEASE},
     pooled::{Admission, HolderCall},
 };
 use crate::{
-    base::{delay::Delay, logs},
+    base::logs,
     engine::api::{
         Handle,
         boards::{BoardEvent, Hold, Terms},

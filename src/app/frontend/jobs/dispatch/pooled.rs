@@ -11,11 +11,12 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::delay::Delay;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::exchange::{Greeting, OFFER, OFFER_TIME, REQUEST_BYTES, Request};
 use crate::{
     app::frontend::jobs::wire::SILENCE,
-    base::delay::Delay,
     engine::{
         api::{
             Call,
@@ -24,7 +25,6 @@ use crate::{
         settings::Service,
         tunnels::limits::TUNNEL_CHANNELS,
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// The pooled calls of one service, oldest first.
@@ -264,9 +264,9 @@ mod tests {
     use std::{io::Write, os::unix::net::UnixStream, task::Waker};
 
     use smol::future::{block_on, poll_fn};
+    use warren_base::testing::peer;
 
     use super::*;
-    use crate::tests::peer;
 
     fn apply(pool: &mut PooledCalls, number: usize) -> UnixStream {
         let (mut caller, socket) = UnixStream::pair().expect("sockets");

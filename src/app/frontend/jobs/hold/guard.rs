@@ -36,6 +36,7 @@ use rustix::{
     process::{self, Pid},
     stdio,
 };
+use warren_base::on_thread;
 
 use self::supervisor::{Node, Supervisor, send_report};
 use super::{catch_signals, descendants};
@@ -46,7 +47,7 @@ use crate::{
         json::{self, Object, Reading},
         passing,
     },
-    base::{files::os_text, on_thread},
+    base::files::os_text,
 };
 
 /// The only argument with which `warren` is the guard of a hold.

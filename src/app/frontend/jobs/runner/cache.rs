@@ -15,13 +15,14 @@ use std::{
 };
 
 use ring::digest::{Context, SHA256};
+use warren_base::{flat::FlatMap, on_thread, store::Disk};
 
 use crate::{
     app::frontend::{
         jobs::wire::{self, FileEntry, JOB_FILES},
         json::hex,
     },
-    base::{files, flat::FlatMap, on_thread, store::Disk},
+    base::files,
     engine::transfers::check_space,
 };
 

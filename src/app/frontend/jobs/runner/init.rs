@@ -34,21 +34,19 @@ use rustix::{
     thread::{self, CapabilitySet, CapabilitySets, UnshareFlags},
 };
 use socket2::Socket;
+use warren_base::on_thread;
 
 use super::{
     Account, devices::Devices, layout::Layout, privacy::Visitor, processes, streams::ProgramStreams, view,
 };
-use crate::{
-    app::frontend::{
-        jobs::{
-            executable::Executable,
-            places::SHARING_HINT,
-            runners::own_program,
-            wire::{Exit, path_of},
-        },
-        passing,
+use crate::app::frontend::{
+    jobs::{
+        executable::Executable,
+        places::SHARING_HINT,
+        runners::own_program,
+        wire::{Exit, path_of},
     },
-    base::on_thread,
+    passing,
 };
 
 /// The only argument with which `warren` is the init of a job.

@@ -16,8 +16,9 @@ use rustix::{
     io::Errno,
     process::{self, Pid, Signal, WaitOptions},
 };
+use warren_base::mutex::Mutex;
 
-use crate::base::{mutex::Mutex, standard_streams::print_error};
+use crate::base::standard_streams::print_error;
 
 /// The environment variable that has a job's working directory. It identifies the processes of a job that is not
 /// confined, after their init and their runner were killed.

@@ -15,6 +15,7 @@ use rustix::{
     fs::OFlags,
     io::Errno,
 };
+use warren_base::on_thread;
 
 use super::{
     folder::{JobDir, SPARE_PREFIX},
@@ -26,7 +27,7 @@ use crate::{
         places::under,
         wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
     },
-    base::{files, on_thread},
+    base::files,
 };
 
 /// Maximum number of bytes that are read from an output after the job's end. No pipe holds more, by default.

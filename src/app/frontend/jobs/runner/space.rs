@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::base::{delay::Delay, on_thread, store::Disk};
+use warren_base::{delay::Delay, on_thread, store::Disk};
 
 /// The free space that a job has to leave. It holds the history's largest write-ahead log, the copy of that log in
 /// the main file, and the history's headroom.

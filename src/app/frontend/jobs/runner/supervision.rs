@@ -11,15 +11,15 @@ use async_channel::{Receiver, Sender};
 use prost::Message;
 use rustix::process::Signal;
 use smol::future::{block_on, or};
+use warren_base::{delay::Delay, on_thread};
 
 use super::{
     init::Init,
     space::Reserve,
     streams::{self, Input},
 };
-use crate::{
-    app::frontend::jobs::wire::{Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, SIGNALS, Terminal},
-    base::{delay::Delay, on_thread},
+use crate::app::frontend::jobs::wire::{
+    Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, SIGNALS, Terminal,
 };
 
 /// How a job's supervision has ended.

@@ -19,6 +19,7 @@ use std::{
 };
 
 use prost::Message;
+use warren_base::{mutex::Mutex, store};
 
 use super::{
     Account,
@@ -32,7 +33,6 @@ use super::{
 };
 use crate::{
     app::frontend::jobs::wire::{self, FileEntry, Job, Kind, Listing, PAYLOAD_BYTES},
-    base::{mutex::Mutex, store},
     engine::transfers::check_space,
 };
 

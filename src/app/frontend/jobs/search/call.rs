@@ -3,15 +3,15 @@
 use std::{future::poll_fn, io::Read, sync::Arc};
 
 use libp2p::PeerId;
+use warren_model::profile;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use crate::{
     app::frontend::jobs::dispatch::exchange::{Greeting, Request},
-    base::model::profile,
     engine::{
         api::{Failure, Handle, OpenChannel, Reason},
         settings::Service,
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// A call at a device that has greeted. Dropping it closes the call.

@@ -18,6 +18,8 @@ use std::{
 
 use libp2p::PeerId;
 use smol::future::or;
+use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
+use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::{
     answer,
@@ -30,7 +32,6 @@ use crate::{
         jobs::dispatch::exchange::{HEARTBEAT, RELEASE, Request},
         json::Object,
     },
-    base::{delay::Delay, mutex::Mutex, timeout::timeout},
     engine::{
         api::{Handle, Reason},
         settings::{
@@ -38,7 +39,6 @@ use crate::{
             jobs::{ABSENCE, STOP_TIME},
         },
     },
-    net::transport::readiness::PolledSocket,
 };
 
 /// Interval between heartbeats.

@@ -10,10 +10,10 @@ mod reasons;
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::profile::Profile;
 
 use crate::{
     app::frontend::jobs::dispatch::exchange::Greeting,
-    base::model::profile::Profile,
     engine::{
         api::{
             Reason,
@@ -397,8 +397,9 @@ fn lacks_runner(candidate: &Candidate) -> bool {
 mod tests {
     use std::iter;
 
+    use warren_base::testing::peer;
+
     use super::*;
-    use crate::tests::peer;
 
     fn board(tags: &[&str]) -> Announced {
         Announced::Profile(Profile {

@@ -6,6 +6,8 @@
 
 use std::{ops::Range, sync::Arc};
 
+use warren_model::{Pattern, cursor::Mark, leaf};
+
 use super::Broker;
 use crate::{
     app::frontend::{
@@ -16,7 +18,6 @@ use crate::{
             subscriptions::SYSTEM,
         },
     },
-    base::model::{Pattern, cursor::Mark, leaf},
     engine::api::{
         Audience, WholeEnvelope,
         log_page::{LogPage, LogRequest},

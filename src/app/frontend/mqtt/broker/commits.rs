@@ -16,19 +16,17 @@
 
 use std::time::Duration;
 
+use warren_model::{Room, cursor::Cursor, series::Position};
+
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            boot::BootTime,
-            connection::Connection,
-            packet::{Reader, Reason},
-            session::{MessageIndices, Session, put, put_value},
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        boot::BootTime,
+        connection::Connection,
+        packet::{Reader, Reason},
+        session::{MessageIndices, Session, put, put_value},
     },
-    base::model::{Room, cursor::Cursor},
-    engine::rooms::series::Position,
 };
 
 // The tags of a commit's entries.

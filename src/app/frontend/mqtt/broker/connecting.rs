@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use warren_model::series::Value;
+
 use super::{Broker, RoomState};
 use crate::{
     app::frontend::{
@@ -16,10 +18,7 @@ use crate::{
             session::Session,
         },
     },
-    engine::{
-        rooms::series::Value,
-        settings::{AclLine, MqttUser},
-    },
+    engine::settings::{AclLine, MqttUser},
 };
 
 /// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.

@@ -5,22 +5,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use warren_model::{Message, features, leaf, limits::SUBJECT_BYTES, series::Value};
+
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            packet::{self, Properties},
-            publication::Publication,
-            site::{self, Site},
-            subscriptions::SYSTEM,
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        packet::{self, Properties},
+        publication::Publication,
+        site::{self, Site},
+        subscriptions::SYSTEM,
     },
-    base::{
-        features,
-        model::{Message, leaf, limits::SUBJECT_BYTES},
-    },
-    engine::rooms::series::Value,
 };
 
 /// The user property with the time at which a leaf first published a message, in milliseconds since 1970.

@@ -15,18 +15,17 @@
 
 use std::time::Duration;
 
+use warren_model::{Room, Timestamp, cursor::Cursor};
+
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            boot::BootTime,
-            device::Device,
-            packet::{Reader, Reason},
-            session::{Deferred, Session, put},
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        boot::BootTime,
+        device::Device,
+        packet::{Reader, Reason},
+        session::{Deferred, Session, put},
     },
-    base::model::{Room, Timestamp, cursor::Cursor},
 };
 
 impl Broker {

@@ -9,10 +9,11 @@ use std::{
     time::Duration,
 };
 
+use warren_model::{Message, Room};
+
 use super::{Broker, Provenance, version};
 use crate::{
     app::frontend::mqtt::{losses::Loss, retained::Replay},
-    base::model::{Message, Room},
     embed::{Reply, RoomClient},
     engine::api::{Handle, Refusal, internal::Retained, walk::Walk},
 };

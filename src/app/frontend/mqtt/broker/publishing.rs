@@ -7,6 +7,8 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
+use warren_model::{Data, series::Value};
+
 use super::Broker;
 use crate::{
     app::frontend::{
@@ -21,8 +23,7 @@ use crate::{
             subscriptions::{QOS, SYSTEM},
         },
     },
-    base::model::Data,
-    engine::{api::Refusal, rooms::series::Value},
+    engine::api::Refusal,
 };
 
 /// How long a large packet waits for memory before it is refused. The large packets of all connections

@@ -6,23 +6,22 @@
 
 use std::{sync::Arc, time::Duration};
 
+use warren_model::series::{BATCH, Value};
+
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            connection::Connection,
-            mark,
-            packet::{
-                self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader,
-                Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
-            },
-            publication::Publication,
-            retained::Replay,
-            subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        connection::Connection,
+        mark,
+        packet::{
+            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
+            SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
         },
+        publication::Publication,
+        retained::Replay,
+        subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
     },
-    engine::rooms::series::{BATCH, Value},
 };
 
 /// Size limit of one session's subscriptions. It allows some 3,000, since a large Home Assistant has one for

@@ -7,13 +7,14 @@ use std::{
     task::{Context, Poll},
 };
 
+use warren_model::Room;
+
 use super::Broker;
 use crate::{
     app::frontend::{
         limits,
         mqtt::{losses::Loss, publication::Publication, session::Source},
     },
-    base::model::Room,
     embed::{Reply, RoomClient},
     engine::api::Handle,
 };

@@ -6,17 +6,14 @@
 use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
+use warren_model::{Nick, leaf::LinkState, series::Value};
 
 use super::Broker;
-use crate::{
-    app::frontend::mqtt::{
-        Uptime, packet,
-        publication::Publication,
-        session::{DeliveryOptions, Source},
-        subscriptions::{CONNECTIONS, SYSTEM, Subscription},
-    },
-    base::model::{Nick, leaf::LinkState},
-    engine::rooms::series::Value,
+use crate::app::frontend::mqtt::{
+    Uptime, packet,
+    publication::Publication,
+    session::{DeliveryOptions, Source},
+    subscriptions::{CONNECTIONS, SYSTEM, Subscription},
 };
 
 /// Interval at which the statistics under `$SYS` are published while a client subscribes to them. It is

@@ -1,11 +1,10 @@
 //! Keeps the queues of all sessions within their common limit, and within the node's memory budget, by
 //! dropping the latest messages of the longest queue.
 
+use warren_base::memory::{Pressure, Share, Usage, limits::SESSIONS};
+
 use super::Broker;
-use crate::{
-    app::frontend::{limits, mqtt::session::Session},
-    base::memory::{Pressure, Share, Usage, limits::SESSIONS},
-};
+use crate::app::frontend::{limits, mqtt::session::Session};
 
 /// The broker's part of the node's memory budget.
 #[derive(Default)]

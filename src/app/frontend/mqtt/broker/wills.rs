@@ -8,18 +8,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use warren_model::series::Value;
+
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            Uptime,
-            device::Device,
-            mark::{self, DeviceId, MarkKind},
-            publication::Publication,
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        Uptime,
+        device::Device,
+        mark::{self, DeviceId, MarkKind},
+        publication::Publication,
     },
-    engine::rooms::series::Value,
 };
 
 impl Broker {

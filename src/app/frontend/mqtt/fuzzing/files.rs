@@ -1,18 +1,17 @@
 //! What `tests/fuzz` puts into the broker's files.
 
+use warren_base::base64;
+use warren_model::{Timestamp, cursor::Cursor};
+use warren_net::internal::fuzzing::{key, parsed, texts, with_file};
+
 use super::{play, samples, start};
 use crate::{
     app::frontend::{
         limits,
         mqtt::journal::frames::{self, Frames},
     },
-    base::{
-        base64,
-        files::os_text,
-        model::{Timestamp, cursor::Cursor},
-    },
+    base::files::os_text,
     engine::settings::{MqttFiles, mqtt::MqttPaths},
-    net::fuzzing::{key, parsed, texts, with_file},
 };
 
 /// Reads the input as the record in `mqtt-sessions` and as a commit in `mqtt-journal`, both behind their encryption.

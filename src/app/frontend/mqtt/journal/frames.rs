@@ -10,10 +10,9 @@
 
 use libp2p::identity::Keypair;
 use ring::aead::{Aad, LessSafeKey};
-
-use crate::{
-    base::identity,
-    engine::rooms::private::keys::{Derivation, nonce},
+use warren_model::{
+    derivation::{Derivation, nonce},
+    identity,
 };
 
 /// Identifies the file and the version of its format.

@@ -10,8 +10,9 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 use rustls::{ServerConfig, ServerConnection};
+use warren_net::internal::transport::Unsecured;
 
-use crate::{app::frontend::limits, net::transport::Unsecured};
+use crate::app::frontend::limits;
 
 /// Maximum bytes that a client may send in a row without any plaintext resulting, since the server may have
 /// to buffer them all. It is enough for a handshake, and a whole TLS record after it.

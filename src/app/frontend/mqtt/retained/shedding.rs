@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
+use warren_base::hash::sha256;
+
 use super::{Retained, RetainedEntry, Version};
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{Uptime, publication::Publication},
-    },
-    base::hash::sha256,
+use crate::app::frontend::{
+    limits,
+    mqtt::{Uptime, publication::Publication},
 };
 
 /// Retained payloads up to this size stay in the broker even when memory is short. Device states and
@@ -142,8 +141,9 @@ impl Retained {
 mod tests {
     use std::time::Duration;
 
+    use warren_model::series::Value;
+
     use super::*;
-    use crate::engine::rooms::series::Value;
 
     fn put(retained: &mut Retained, subject: &str, byte: u8, version: Version) {
         let value = Value { subject, bytes: &[byte; 1000], ..Value::default() };

@@ -7,6 +7,8 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
+use warren_model::large::Large;
+
 use super::{Delivery, DeliveryOptions, Queue};
 use crate::{
     app::frontend::{
@@ -19,7 +21,6 @@ use crate::{
             retained::{Replay, Retained},
         },
     },
-    base::model::large::Large,
     engine::api::{LargePayload, Refusal},
 };
 

@@ -25,7 +25,9 @@ use std::{
     sync::Arc,
 };
 
-use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series::Position};
+use warren_model::series::Position;
+
+use crate::app::frontend::mqtt::publication::Publication;
 
 /// Maximum number of spans of one session. A span ends at a restart, and at a message that the session must
 /// not get. Beyond this number, the last span grows over such messages, since that is better than losing all

@@ -15,16 +15,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use warren_model::{
+    large::{Large, reference_in},
+    series::Value,
+};
+
 use super::{Delivery, DeliveryOptions, Session};
-use crate::{
-    app::frontend::mqtt::{
-        Uptime,
-        packet::{self, Properties, Reader, Reason},
-        publication::Publication,
-        subscriptions::Subscription,
-    },
-    base::model::large::{Large, reference_in},
-    engine::rooms::series::Value,
+use crate::app::frontend::mqtt::{
+    Uptime,
+    packet::{self, Properties, Reader, Reason},
+    publication::Publication,
+    subscriptions::Subscription,
 };
 
 /// Appends each of `fields` with its length, and then each of `numbers`.

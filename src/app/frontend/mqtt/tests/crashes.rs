@@ -1,16 +1,14 @@
 //! What is acknowledged is stored, whenever the power fails.
 
 use libp2p::PeerId;
+use warren_base::testing::effort;
+use warren_model::cursor::Cursor;
 
 use super::{
     restarts::{PRESENT, arrive, hello_5},
     *,
 };
-use crate::{
-    app::frontend::mqtt::{boot::BootTime, packet::frame},
-    base::model::cursor::Cursor,
-    tests::effort,
-};
+use crate::app::frontend::mqtt::{boot::BootTime, packet::frame};
 
 const QOS_2: u8 = 4;
 

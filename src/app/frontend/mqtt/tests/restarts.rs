@@ -1,16 +1,16 @@
 //! Stored sessions, the stop, late messages and `$SYS`.
 
 use libp2p::PeerId;
+use warren_model::{
+    Data,
+    cursor::{Cursor, Step},
+};
+use warren_net::internal::transport::limits::CLOCK_FLOOR;
 
 use super::*;
 use crate::{
     app::frontend::mqtt::{boot::BootTime, broker::Stopping, losses::Loss},
-    base::model::{
-        Data,
-        cursor::{Cursor, Step},
-    },
     engine::api::{Audience, WholeEnvelope},
-    net::transport::limits::CLOCK_FLOOR,
 };
 
 /// A time that a clock which has been set may show.

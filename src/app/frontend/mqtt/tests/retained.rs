@@ -1,7 +1,9 @@
 //! Many retained values, deletions, and what is too large.
 
+use warren_model::Subject;
+
 use super::*;
-use crate::{app::frontend::mqtt::losses::Loss, base::model::Subject};
+use crate::app::frontend::mqtt::losses::Loss;
 
 fn roomy() -> Broker {
     let mut broker = Broker::new(Vec::new(), 12 << 20, 1);

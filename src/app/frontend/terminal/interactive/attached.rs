@@ -10,6 +10,8 @@ use std::{
 use libp2p::PeerId;
 use smol::future;
 use tinyjson::JsonValue;
+use warren_base::{delay::Delay, timeout::timeout};
+use warren_model::limits::TEXT_BYTES;
 
 use super::{
     screen::{Screen, Typed},
@@ -25,7 +27,7 @@ use crate::{
         terminal::wants_colour,
         text::printable,
     },
-    base::{delay::Delay, files::os_text, model::limits::TEXT_BYTES, signals::Signals, timeout::timeout},
+    base::{files::os_text, signals::Signals},
     engine::api::{Command, Refusal},
 };
 

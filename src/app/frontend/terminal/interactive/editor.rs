@@ -244,8 +244,9 @@ fn visible(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::effort;
+
     use super::*;
-    use crate::tests::effort;
 
     fn typed(editor: &mut Editor, text: &str) {
         for c in text.chars() {

@@ -10,16 +10,12 @@ use std::{
 };
 
 use rustix::fs::OFlags;
+use warren_base::errands::{self, Errands};
+use warren_model::redaction::hide_keys;
 
 use crate::{
     app::frontend::limits,
-    base::{
-        errands::{self, Errands},
-        files,
-        limits::DISK_PATIENCE,
-        logs,
-        model::redaction::hide_keys,
-    },
+    base::{files, limits::DISK_PATIENCE, logs},
     engine::api::{Event, Handle, Item},
 };
 

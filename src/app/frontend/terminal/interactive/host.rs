@@ -18,6 +18,7 @@ use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 use async_channel::{Receiver, Sender};
 use smol::future;
 use tinyjson::JsonValue;
+use warren_model::{Room, limits::TEXT_BYTES};
 
 use super::{mark_typing, view::View, withdrawn_text};
 use crate::{
@@ -28,10 +29,7 @@ use crate::{
         stdio::{Line, Lines, Output},
         terminal::{AttachedTerminal, ScreenUpdate, Style, input::Source, read, report_no_members},
     },
-    base::{
-        logs,
-        model::{Room, limits::TEXT_BYTES},
-    },
+    base::logs,
     engine::{
         api::{
             Answer, Command, Earlier, Event, EventReader, Handle, Item, MailEvent, MailState, Paging,

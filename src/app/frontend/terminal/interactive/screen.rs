@@ -3,6 +3,8 @@
 
 use std::{io, path::PathBuf};
 
+use warren_model::features;
+
 use super::{
     editor::{Edit, Editor},
     history::{LineHistory, may_reveal},
@@ -10,10 +12,7 @@ use super::{
     terminal::Terminal,
     words::Completions,
 };
-use crate::{
-    app::frontend::{stdio::Output, text::printable},
-    base::features,
-};
+use crate::app::frontend::{stdio::Output, text::printable};
 
 pub(super) struct Screen {
     terminal: Terminal,

@@ -4,6 +4,7 @@
 use std::time::SystemTime;
 
 use libp2p::PeerId;
+use warren_model::{Room, features};
 
 use super::words::Words;
 use crate::{
@@ -13,7 +14,6 @@ use crate::{
         terminal::{ScreenUpdate, Style, format_item, render},
         text,
     },
-    base::{features, model::Room},
     engine::api::{Event, Item, MailEvent, OutboxMessage, OutboxState, Transfer, TransferState},
 };
 

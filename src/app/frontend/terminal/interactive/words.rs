@@ -2,11 +2,9 @@
 //! [`Completions`] is the copy of them that the editor uses.
 
 use libp2p::PeerId;
+use warren_model::{Nick, Room, limits::ROOMS};
 
-use crate::{
-    app::frontend::{commands::chat, text},
-    base::model::{Nick, Room, limits::ROOMS},
-};
+use crate::app::frontend::commands::chat;
 
 /// Number of recently seen nicknames that the line editor offers as completions.
 const COMPLETED_NICKS: usize = 64;
@@ -59,7 +57,7 @@ impl Words {
     pub(super) fn completions(&self) -> Completions {
         Completions {
             rooms: self.rooms.iter().map(ToString::to_string).collect(),
-            nicks: self.nicks.iter().map(|(_, nick)| text::name(nick.as_str())).collect(),
+            nicks: self.nicks.iter().map(|(_, nick)| warren_model::label::name(nick.as_str())).collect(),
         }
     }
 }
@@ -88,7 +86,7 @@ mod tests {
 
     #[test]
     fn another_line_of_the_same_member_changes_nothing() {
-        let (mut words, [dora, emil]) = (Words::default(), crate::tests::peers());
+        let (mut words, [dora, emil]) = (Words::default(), warren_base::testing::peers());
         let changes = [(dora, "Dora"), (dora, "Dora"), (emil, "Emil"), (emil, "E.")].map(|(peer, nick)| {
             words.learn_room(&"den".parse().expect("valid"));
             words.learn_nick(&peer, Some(&nick.parse().expect("valid")));

@@ -1,7 +1,9 @@
 //! Starts the searches for what the database has lost, and reports when the neighbours have to be asked for it.
 
+use warren_model::Room;
+
 use super::{Archive, Indexing, worker::Job};
-use crate::{base::model::Room, engine::rooms::history::record::Extent};
+use crate::engine::rooms::history::record::Extent;
 
 impl<A, W> Archive<A, W> {
     /// Returns a room whose losses have to be requested from the neighbours, among those that are joined.

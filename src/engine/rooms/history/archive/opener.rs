@@ -13,16 +13,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use warren_base::{
+    backoff::Backoff,
+    faults::FaultList,
+    on_thread,
+    store::{self, MountNote},
+};
+use warren_model::{DiskKeep, Room, Timestamp};
+
 use crate::{
     base::{
-        backoff::Backoff,
-        faults::FaultList,
         files::{self, mounts::Mount},
         limits::DISK_SILENCE,
         logs,
-        model::{DiskKeep, Room, Timestamp},
-        on_thread,
-        store::{self, MountNote},
     },
     engine::rooms::history::{
         database::Database,

@@ -12,15 +12,14 @@
 //! - the floors, which summarise forgotten runs;
 //! - the encoded state of a room's ledger, which records the messages that have arrived.
 
-use crate::{
-    base::model::dating::{LONGEST, Steady},
-    engine::rooms::history::{
-        Entry,
-        ledger::Ledger,
-        query::{Found, Query},
-        record::{Opened, Write},
-        runs::Run,
-    },
+use warren_model::dating::{LONGEST, Steady};
+
+use crate::engine::rooms::history::{
+    Entry,
+    ledger::Ledger,
+    query::{Found, Query},
+    record::{Opened, Write},
+    runs::Run,
 };
 
 /// Milliseconds by which the database's steady clock is ahead of the node's.

@@ -9,12 +9,10 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use smol::future;
+use warren_base::{delay::Delay, on_thread};
 
 use super::worker::{Answer, Job};
-use crate::{
-    base::{delay::Delay, on_thread},
-    engine::rooms::history::limits,
-};
+use crate::engine::rooms::history::limits;
 
 /// Interval between checks whether the database's thread has answered. Counting checks instead of time
 /// ignores the time for which the process was paused.

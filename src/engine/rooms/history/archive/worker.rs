@@ -4,17 +4,17 @@
 
 use std::{io, mem, sync::Arc, time::Instant};
 
+use warren_base::{
+    faults::{Kind, faults},
+    store::Disk,
+};
+use warren_model::{Mask, Room, Timestamp, dating::Steady};
+
 use super::{opener::Opener, skew::Skew};
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        limits::STORE_RETRY_FULL,
-        model::{Room, Timestamp, dating::Steady},
-        store::Disk,
-    },
+    base::limits::STORE_RETRY_FULL,
     engine::rooms::history::{
         database::Database,
-        mask::Mask,
         query::{Found, Query},
         record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
         sieve::{Codec, Shortcuts},

@@ -6,6 +6,9 @@
 
 use std::{cell::RefCell, path::Path, time::Duration};
 
+use warren_base::flat::FlatMap;
+use warren_model::{DiskKeep, HistoryExtent, Mask, Room, dating::Steady};
+
 use super::{
     failure::{Failure, Result},
     limits,
@@ -16,19 +19,13 @@ use super::{
     subjects::BLOCK_MESSAGES,
 };
 use crate::{
-    base::{
-        flat::FlatMap,
-        limits::HISTORY_AGE,
-        logs,
-        model::{DiskKeep, HistoryExtent, Room, dating::Steady},
-    },
+    base::{limits::HISTORY_AGE, logs},
     engine::rooms::history::{
         floors::Floors,
         ledger::{
             Ledger,
             undelivered::{StoredMessage, Undelivered},
         },
-        mask::Mask,
         record::{Extent, Trace},
     },
 };

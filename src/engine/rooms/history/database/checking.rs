@@ -7,9 +7,10 @@
 use std::path::Path;
 
 use rusqlite::Row;
+use warren_base::hash::sha256;
 
 use super::{failure::Result, file, rows::strip_checksum};
-use crate::base::{hash::sha256, logs};
+use crate::base::logs;
 
 /// Whether the database is free of damage. It writes nothing and takes no lock, so the caller has to keep the
 /// node from changing the main file.

@@ -7,6 +7,8 @@
 
 use std::cmp::Reverse;
 
+use warren_model::{dating::Steady, envelope::Class};
+
 use super::{
     Database, View, Writer,
     books::Share,
@@ -17,13 +19,9 @@ use super::{
     sql::{numbers_of, value_of},
     walk::Direction,
 };
-use crate::{
-    base::model::dating::Steady,
-    engine::rooms::history::{
-        Class,
-        ledger::{Ledger, undelivered::StoredMessage},
-        limits::EVICTION_DIVISOR,
-    },
+use crate::engine::rooms::history::{
+    ledger::{Ledger, undelivered::StoredMessage},
+    limits::EVICTION_DIVISOR,
 };
 
 /// Maximum number of messages that are evicted before the largest room and share are chosen again.

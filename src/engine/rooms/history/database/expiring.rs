@@ -5,6 +5,11 @@
 
 use std::time::Duration;
 
+use warren_model::{
+    dating::{Steady, millis},
+    envelope::Class,
+};
+
 use super::{
     Writer,
     books::{Denial, Share, Skipped},
@@ -14,10 +19,7 @@ use super::{
     sql::numbers_of,
     subjects::block_of,
 };
-use crate::{
-    base::model::dating::{Steady, millis},
-    engine::rooms::history::{Class, ledger::undelivered::StoredMessage, record::ExpiryContext},
-};
+use crate::engine::rooms::history::{ledger::undelivered::StoredMessage, record::ExpiryContext};
 
 /// How long the record of a run outlives its messages: three times as long as the history files that
 /// `disk.rs` reads could keep them.

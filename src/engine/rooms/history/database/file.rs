@@ -23,6 +23,10 @@ use std::{
 };
 
 use rusqlite::{Connection, OpenFlags, config::DbConfig};
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    memory, store,
+};
 
 use super::{
     failure::{Failure, Result},
@@ -30,11 +34,7 @@ use super::{
     sql::Sql,
     wal,
 };
-use crate::base::{
-    faults::{FaultList, Kind, faults},
-    files::{self, durable},
-    memory, store,
-};
+use crate::base::files::{self, durable};
 
 /// Size limit of the database's files if `--keep-disk` was never given: some two million short messages.
 const DISK_BYTES: u64 = 1 << 30;

@@ -3,16 +3,13 @@
 
 use std::{fs, io, path::Path, sync::LazyLock};
 
-use super::{Database, DiskKeep, ExpiryContext, Import, Query, Timestamp, Write, file};
-use crate::{
-    base::{
-        faults::FaultList,
-        hash::sha256,
-        model::{batch::Origin, cursor::SequenceNumber},
-    },
-    engine::rooms::history::{Entry, Key, runs::Run},
-    net::fuzzing::{parsed, peer, with_file},
-};
+use warren_base::{faults::FaultList, hash::sha256};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{DiskKeep, batch::Origin, envelope::Key, timestamp::Timestamp};
+use warren_net::internal::fuzzing::{parsed, peer, with_file};
+
+use super::{Database, ExpiryContext, Import, Query, Write, file};
+use crate::engine::rooms::history::{Entry, runs::Run};
 
 const NOW: Timestamp = Timestamp::from_ms(1_800_000_000_000);
 

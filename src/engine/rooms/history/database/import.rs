@@ -11,21 +11,20 @@
 use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
+use warren_base::{
+    faults::{Kind, faults},
+    hash::sha256,
+    store,
+};
+use warren_model::{
+    DiskKeep, Nick, Room, Timestamp,
+    batch::Origin,
+    dating::{Dating, Steady},
+};
 
 use super::{Database, Writer, failure::Result, rows::time_column, space::Space, sql::value_of};
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        files::durable,
-        hash::sha256,
-        logs,
-        model::{
-            DiskKeep, Nick, Room, Timestamp,
-            batch::Origin,
-            dating::{Dating, Steady},
-        },
-        store,
-    },
+    base::{files::durable, logs},
     engine::rooms::history::{Entry, disk, record::Import, runs::Run},
 };
 

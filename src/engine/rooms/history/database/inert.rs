@@ -6,15 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::faults::FaultList;
+use warren_model::{DiskKeep, Mask, Room, Timestamp, dating::Steady};
+
 use super::{
-    mask::Mask,
     query::{Found, Query},
     record::{ExpiryContext, Extent, Identify, Import, Opened, Trace, Write},
     sieve::{Codec, Sieve},
-};
-use crate::base::{
-    faults::FaultList,
-    model::{DiskKeep, Room, Timestamp, dating::Steady},
 };
 
 pub(crate) enum Database {}

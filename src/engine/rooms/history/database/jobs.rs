@@ -5,10 +5,8 @@
 
 use std::{cell::Cell, path::Path, time::Duration};
 
-use crate::base::{
-    features,
-    store::{self, Disk},
-};
+use warren_base::store::{self, Disk};
+use warren_model::features;
 
 /// Measures the disk as it would be without a running job.
 #[derive(Default)]

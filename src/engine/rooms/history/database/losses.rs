@@ -8,8 +8,9 @@
 
 use std::ops::Range;
 
+use warren_model::dating::Steady;
+
 use super::space::Space;
-use crate::base::model::dating::Steady;
 
 /// Maximum number of lost retained values whose subjects a room remembers, since each commit writes them. Further
 /// ones are only counted.

@@ -5,13 +5,14 @@
 
 use std::io;
 
+use warren_model::{Mask, Room};
+
 use super::{
     Database, View, Writer,
     failure::Result,
     file,
     rows::{MASKED, RoomId, lane_start},
 };
-use crate::{base::model::Room, engine::rooms::history::mask::Mask};
 
 /// The value of [`Tally::masked_until`](super::books::Tally::masked_until) if all rows of a room are masked.
 pub(super) const ALL_MASKED: i64 = i64::MAX;

@@ -3,6 +3,8 @@
 //! One entry can carry several messages of a run. A [`Want`] corresponds to stretches of the index
 //! `by_number`, and `walk.rs` merges the stretches by timestamp.
 
+use warren_model::Timestamp;
+
 use super::{
     View,
     failure::Result,
@@ -11,12 +13,9 @@ use super::{
     sql::numbers_of,
     walk::{Direction, IndexKey, walk},
 };
-use crate::{
-    base::model::Timestamp,
-    engine::rooms::history::{
-        limits::HISTORY_WINDOW,
-        query::{Found, Want},
-    },
+use crate::engine::rooms::history::{
+    limits::HISTORY_WINDOW,
+    query::{Found, Want},
 };
 
 impl View<'_, '_> {

@@ -4,6 +4,8 @@
 //!
 //! The column `turn` is the offset in the room's log.
 
+use warren_model::{MessageId, Room, Timestamp};
+
 use super::{
     View,
     cutoffs::Cutoffs,
@@ -14,15 +16,12 @@ use super::{
     sql::{numbers_of, value_of},
     walk::{Direction, IndexKey, walk},
 };
-use crate::{
-    base::model::{MessageId, Room, Timestamp},
-    engine::rooms::history::{
-        Entry,
-        limits::{QUERY_BYTES, QUERY_ENTRIES},
-        query::{Found, Query},
-        record::{Opened, StoredRoom},
-        sieve::Sieve,
-    },
+use crate::engine::rooms::history::{
+    Entry,
+    limits::{QUERY_BYTES, QUERY_ENTRIES},
+    query::{Found, Query},
+    record::{Opened, StoredRoom},
+    sieve::Sieve,
 };
 
 /// Maximum number of waiting messages, and of large values, that a start reads of a room. A node keeps track

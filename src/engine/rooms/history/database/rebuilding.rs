@@ -16,6 +16,12 @@ use rusqlite::{
     ToSql,
     types::Value::{self, Blob, Integer, Null},
 };
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    hash::sha256,
+    store,
+};
+use warren_model::DiskKeep;
 
 use super::{
     Database, Writer,
@@ -28,12 +34,8 @@ use super::{
 };
 use crate::{
     base::{
-        faults::{FaultList, Kind, faults},
         files::{self, durable},
-        hash::sha256,
         logs,
-        model::DiskKeep,
-        store,
     },
     engine::rooms::history::{Entry, record::Identify, runs::Run},
 };

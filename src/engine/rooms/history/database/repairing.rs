@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use warren_model::{batch::Origin, dating::Steady, envelope::Class};
+
 use super::{
     View, Writer,
     failure::{Failure, Result},
@@ -9,13 +11,10 @@ use super::{
     rows::{RoomId, ShareId, author_of_share, signed},
     sql::numbers_of,
 };
-use crate::{
-    base::model::{batch::Origin, dating::Steady},
-    engine::rooms::history::{
-        Class, Entry,
-        query::Want,
-        runs::{Run, RunId},
-    },
+use crate::engine::rooms::history::{
+    Entry,
+    query::Want,
+    runs::{Run, RunId},
 };
 
 /// Maximum number of ranges of lost messages that one exchange asks for, at 40 bytes each.

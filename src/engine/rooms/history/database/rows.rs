@@ -18,21 +18,15 @@
 use std::{ops::Range, sync::Arc};
 
 use rusqlite::{Row, types::ValueRef};
+use warren_base::{
+    faults::{Kind, faults},
+    hash::sha256,
+};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{Timestamp, Version, batch::Origin, cursor::Author, dating::Dating, envelope::Class};
 
 use super::{View, failure::Result, sql::value_of};
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        hash::sha256,
-        model::{
-            Timestamp,
-            batch::Origin,
-            cursor::{Author, SequenceNumber},
-            dating::Dating,
-        },
-    },
-    engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES, version::Version},
-};
+use crate::engine::rooms::history::{Entry, limits::HISTORY_ENTRY_BYTES};
 
 /// The number of a room in the database, from 1.
 pub(super) type RoomId = i64;

@@ -9,6 +9,8 @@
 use std::collections::BinaryHeap;
 
 use libp2p::PeerId;
+use warren_gossip::internal::spans::{SequenceNumber, Span};
+use warren_model::{Timestamp, dating::Steady};
 
 use super::{
     View, Writer,
@@ -16,13 +18,10 @@ use super::{
     rows::{DamagedRow, RoomId, decode_record, encode_record, shares_of, signed},
     sql::numbers_of,
 };
-use crate::{
-    base::model::{Timestamp, cursor::SequenceNumber, dating::Steady, spans::Span},
-    engine::rooms::history::{
-        limits::{QUERY_RUNS, RUNS},
-        query::Found,
-        runs::{End, PartSinceJoin, Run, RunId, UnseenStart},
-    },
+use crate::engine::rooms::history::{
+    limits::{QUERY_RUNS, RUNS},
+    query::Found,
+    runs::{End, PartSinceJoin, Run, RunId, UnseenStart},
 };
 
 /// The length of a period in milliseconds. The column `period` is `said`, the time of a run's latest message,

@@ -6,16 +6,16 @@
 
 use std::{cmp::Reverse, io, ops::Range};
 
+use warren_gossip::internal::spans::Span;
+use warren_model::{Room, Timestamp};
+
 use super::{
     Database, View, Writer,
     failure::{Failure, Result},
     rows::{RoomId, shares_of, signed, time_column},
     sql::{numbers_of, value_of},
 };
-use crate::{
-    base::model::{Room, Timestamp, spans::Span},
-    engine::rooms::history::runs::{Run, RunId},
-};
+use crate::engine::rooms::history::runs::{Run, RunId};
 
 /// Each row has `lines` lost messages from `number` on, which return to the offsets from `turn` on. The first search
 /// creates the table.

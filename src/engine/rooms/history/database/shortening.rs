@@ -5,8 +5,9 @@
 
 use std::path::Path;
 
+use warren_model::{DiskKeep, Timestamp};
+
 use super::{books::Metadata, file, rows::time_column, sql::Sql};
-use crate::base::model::{DiskKeep, Timestamp};
 
 /// Returns the warning that a start with these options would give. It changes no file, and also works beside
 /// a running node.

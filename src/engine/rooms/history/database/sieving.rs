@@ -1,17 +1,16 @@
 //! Applies a [`Sieve`] to the rows of one query: by the index of `subjects.rs`, or by the words of each envelope.
 
+use warren_model::{large::ATTACHMENT, words::Words};
+
 use super::{
     View,
     failure::Result,
     rows::{NOT_CHAT, RoomId, UNNUMBERED},
     subjects::Lookup,
 };
-use crate::{
-    base::model::{large::ATTACHMENT, words::Words},
-    engine::rooms::history::{
-        Entry,
-        sieve::{Codec, Sieve, Wanted},
-    },
+use crate::engine::rooms::history::{
+    Entry,
+    sieve::{Codec, Sieve, Wanted},
 };
 
 pub(super) enum RowSieve<'a> {

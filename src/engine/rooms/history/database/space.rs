@@ -18,11 +18,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{failure::Result, file::File, jobs::JoblessDisk, limits, sql::Sql};
-use crate::base::{
+use warren_base::{
     faults::{Kind, faults},
     store::Disk,
 };
+
+use super::{failure::Result, file::File, jobs::JoblessDisk, limits, sql::Sql};
 
 /// Maximum bytes that the database leaves free on its disk as headroom. On a smaller disk, the headroom is
 /// half of the usable space beyond [`limits::MIN_DISK_BYTES`]. Leaving a tenth of the disk would not do: on a

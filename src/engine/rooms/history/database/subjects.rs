@@ -21,6 +21,13 @@
 
 use std::{cell::RefCell, io};
 
+use warren_base::{
+    flat::FlatMap,
+    protobuf::{take, varint, varints, write_varint, write_varints},
+};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{Pattern, Room, Timestamp, dating::Steady};
+
 use super::{
     Database, View, Writer,
     failure::Result,
@@ -28,14 +35,7 @@ use super::{
     rows::{LANES, RoomId, arrival_of, lane_start, strip_checksum, with_checksum},
     sql::value_of,
 };
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Pattern, Room, Timestamp, cursor::SequenceNumber, dating::Steady},
-        protobuf::{take, varint, varints, write_varint, write_varints},
-    },
-    engine::rooms::history::{Entry, entry::RunId, sieve::Codec},
-};
+use crate::engine::rooms::history::{Entry, entry::RunId, sieve::Codec};
 
 /// The number of arrivals in a block. Its row then fills about one page, and the incomplete block at the end of
 /// a room costs a reader about one query.

@@ -15,17 +15,22 @@ use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 
 use libp2p::PeerId;
 use rusqlite::{Statement, StatementStatus};
+use warren_base::{
+    faults::{FaultList, Kind},
+    hash::sha256,
+};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    batch::Origin,
+    dating::Dating,
+    envelope::{Class, Key},
+};
 
 use super::*;
 use crate::{
-    base::{
-        faults::{FaultList, Kind},
-        files::TestDir,
-        hash::sha256,
-        model::{batch::Origin, cursor::SequenceNumber, dating::Dating},
-    },
+    base::files::TestDir,
     engine::rooms::history::{
-        Class, Entry, Key,
+        Entry,
         query::Want,
         runs::Run,
         window::{Terms, Window},

@@ -1,18 +1,17 @@
 //! Reads retained values: all of them at a start, and later the envelopes of [shed](Entry::shed_bytes) ones.
 
+use warren_model::MessageId;
+
 use super::{
     View,
     failure::Result,
     rows::{Column, RoomId},
     sql::value_of,
 };
-use crate::{
-    base::model::MessageId,
-    engine::rooms::history::{
-        Entry,
-        limits::{HISTORY_ENTRY_BYTES, MIN_INDEX_BYTES},
-        query::Found,
-    },
+use crate::engine::rooms::history::{
+    Entry,
+    limits::{HISTORY_ENTRY_BYTES, MIN_INDEX_BYTES},
+    query::Found,
 };
 
 /// Number of a room's latest values whose envelopes a start reads in any case. When a disk appears late, the

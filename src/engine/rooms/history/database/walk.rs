@@ -10,6 +10,7 @@
 use std::{cmp::Reverse, collections::BinaryHeap};
 
 use rusqlite::Row;
+use warren_model::MessageId;
 
 use super::{
     View,
@@ -17,7 +18,6 @@ use super::{
     rows::{RoomId, ShareId},
     sql::{numbers_of, value_of},
 };
-use crate::base::model::MessageId;
 
 /// The position of a message in an index. The fields are columns, and those that a walk does not need are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

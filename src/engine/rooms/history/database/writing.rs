@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 
+use warren_model::{MessageId, Room, Timestamp, batch::Origin, cursor::Author};
+
 use super::{
     View, Writer,
     books::{Denial, Share},
@@ -15,10 +17,7 @@ use super::{
     },
     sql::numbers_of,
 };
-use crate::{
-    base::model::{MessageId, Room, Timestamp, batch::Origin, cursor::Author},
-    engine::rooms::history::{Entry, record::Write},
-};
+use crate::engine::rooms::history::{Entry, record::Write};
 
 impl<'sql> Writer<'sql> {
     pub(super) fn view(&self) -> View<'_, 'sql> {

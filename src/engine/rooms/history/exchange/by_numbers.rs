@@ -9,28 +9,24 @@ use std::{
 };
 
 use futures::{AsyncRead, AsyncWrite};
+use warren_base::protobuf::{varints, write_varints};
+use warren_model::{
+    MessageId,
+    dating::{Steady, millis},
+};
 
 use super::{Ended, LentKeys, read, read_with_timeout, write};
-use crate::{
-    base::{
-        model::{
-            MessageId,
-            dating::{Steady, millis},
-        },
-        protobuf::{varints, write_varints},
+use crate::engine::rooms::{
+    history::{
+        ledger::Checkpoint,
+        limits,
+        link::{DataResponse, Link, Need},
+        numbers,
+        query::Want,
+        sync::{self, Step, Violation},
+        window::Window,
     },
-    engine::rooms::{
-        history::{
-            ledger::Checkpoint,
-            limits,
-            link::{DataResponse, Link, Need},
-            numbers,
-            query::Want,
-            sync::{self, Step, Violation},
-            window::Window,
-        },
-        limits::HISTORY_SYNC_BYTES,
-    },
+    limits::HISTORY_SYNC_BYTES,
 };
 
 /// Bytes of messages after which a step ends. Such a step is sent before the timeout even at 64 kbit/s, and

@@ -1,12 +1,11 @@
 //! The fuzz target of `tests/fuzz` for the comparison by numbers, and for the stored state of a ledger.
 
-use crate::{
-    engine::rooms::history::{
-        ledger::{Counts, Ledger},
-        numbers::{self, Interest},
-        query::Query,
-    },
-    net::fuzzing::round_trip,
+use warren_net::internal::fuzzing::round_trip;
+
+use crate::engine::rooms::history::{
+    ledger::{Counts, Ledger},
+    numbers::{self, Interest},
+    query::Query,
 };
 
 /// Decodes the input as a stored state and as each part of the comparison. Checks that a node wants only

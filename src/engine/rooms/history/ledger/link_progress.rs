@@ -7,21 +7,16 @@
 //! `engine/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
 //! together with the messages.
 
-use super::{Ledger, late_commands::LateCommands, prefixes::UsedPrefixes, sources::Sources};
-use crate::{
-    base::{
-        hash::sha256,
-        model::{
-            cursor::{Author, Mark},
-            dating::Steady,
-            leaf,
-        },
-    },
-    engine::rooms::{
-        history::mask::Mask,
-        provenance::{Epoch, Source},
-    },
+use warren_base::hash::sha256;
+use warren_model::{
+    Mask,
+    cursor::{Author, Mark},
+    dating::Steady,
+    leaf,
+    provenance::{Epoch, Source},
 };
+
+use super::{Ledger, late_commands::LateCommands, prefixes::UsedPrefixes, sources::Sources};
 
 /// The link state of one room, at a hub or at a leaf. Other members use only `sources`.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use crate::engine::rooms::history::mask::Mask;
+use warren_model::Mask;
 
 /// Maximum number of prefixes that a hub remembers for each room. Each commit stores 8 bytes for each, and a
 /// home uses about ten.
@@ -17,7 +17,7 @@ const MAX_PREFIXES: usize = 4096;
 /// The known prefixes of a room, and the progress of the search for more.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct UsedPrefixes {
-    /// The lower 32 bits of each prefix's [hash](crate::base::model::leaf::name_key), with the most recently
+    /// The lower 32 bits of each prefix's [hash](warren_model::leaf::name_key), with the most recently
     /// used one last. A collision only makes a leaf wait for approval.
     #[prost(fixed32, repeated, tag = "1")]
     keys: Vec<u32>,

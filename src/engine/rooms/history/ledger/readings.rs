@@ -7,7 +7,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::base::model::{cursor::Author, dating::Steady};
+use warren_model::{cursor::Author, dating::Steady};
 
 /// The readings that this node has written in one room, and how far each member has them.
 #[derive(Clone, PartialEq, prost::Message)]

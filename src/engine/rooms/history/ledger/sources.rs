@@ -4,7 +4,7 @@
 //! A link's marks are offsets, which a restore rewinds. The restored hub then passes on messages that others
 //! already have, and gets back envelopes that it has signed before. The record says which copy came first.
 
-use crate::engine::rooms::provenance::{Epoch, Source};
+use warren_model::provenance::{Epoch, Source};
 
 /// Number of ranges that stay whatever their age, so that a small fleet survives the restore of any backup.
 /// At 24 bytes each, they fit into one page of a commit.

@@ -2,17 +2,14 @@
 //! encoded in the room's `state`.
 
 use prost::Message as _;
+use warren_model::{Mask, dating::Steady};
 
 use super::{Checkpoint, Counts, Ledger, link_progress::Moment, undelivered::Undelivered};
-use crate::{
-    base::model::dating::Steady,
-    engine::rooms::history::{
-        limits,
-        mask::Mask,
-        record::Write,
-        run_order::RunOrder,
-        runs::{Run, RunId},
-    },
+use crate::engine::rooms::history::{
+    limits,
+    record::Write,
+    run_order::RunOrder,
+    runs::{Run, RunId},
 };
 
 /// The number of this node's earlier starts that are remembered, at 20 bytes each in every commit. Cursors

@@ -12,19 +12,18 @@
 
 use std::ops::Range;
 
+use warren_model::{
+    Mask, Timestamp,
+    cursor::Author,
+    dating::{LONGEST, Steady},
+};
+
 use super::{
     Ledger,
     link_progress::{LeafLinkStates, LinkProgress},
     readings::Readings,
 };
-use crate::{
-    base::model::{
-        Timestamp,
-        cursor::Author,
-        dating::{LONGEST, Steady},
-    },
-    engine::rooms::history::{Entry, mask::Mask},
-};
+use crate::engine::rooms::history::Entry;
 
 /// Maximum number of ranges with commands, at about 16 bytes each in every commit. Beyond this number the
 /// closest ranges are merged, so the hub also keeps the messages between them.

@@ -3,7 +3,7 @@
 //!
 //! No hole in a run shows that such a message is missing, since its run is encrypted or forgotten.
 
-use crate::base::model::{MessageId, Timestamp, dating::Steady};
+use warren_model::{MessageId, Timestamp, dating::Steady};
 
 /// Maximum number of recorded messages that may be retained, and likewise of the others, at 35 bytes each in
 /// every commit. The latest ones stand for all: once they are read, the neighbours are asked for the rest.

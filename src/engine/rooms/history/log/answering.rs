@@ -1,13 +1,12 @@
 //! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
 //! disk.
 
+use warren_model::{MessageId, Room, Timestamp, dating::Steady};
+
 use super::Log;
-use crate::{
-    base::model::{MessageId, Room, Timestamp, dating::Steady},
-    engine::rooms::history::{
-        Entry, History, limits,
-        query::{Found, Query, Want},
-    },
+use crate::engine::rooms::history::{
+    Entry, History, limits,
+    query::{Found, Query, Want},
 };
 
 /// Maximum number of entries and bytes in a page.

@@ -9,21 +9,19 @@
 
 use std::{mem, ops::Add};
 
-use super::{Class, Entry, History, Log, shares::Measure};
-use crate::{
-    base::model::{
-        Room, Timestamp,
-        batch::Origin,
-        cursor::Author,
-        space::{Cost, Space, UNLIMITED},
-    },
-    engine::rooms::{
-        history::limits::{
-            ENVELOPE_OVERHEAD_BYTES, EVICTION_DIVISOR, FRAME_OVERHEAD_BYTES, HISTORY_ENTRY_BYTES,
-            INDEX_ENTRY_BYTES, MIN_INDEX_BYTES,
-        },
-        limits::FRAME_SIZES,
-    },
+use warren_model::{
+    Room, Timestamp,
+    batch::Origin,
+    cursor::Author,
+    envelope::Class,
+    limits::FRAME_SIZES,
+    space::{Cost, Space, UNLIMITED},
+};
+
+use super::{Entry, History, Log, shares::Measure};
+use crate::engine::rooms::history::limits::{
+    ENVELOPE_OVERHEAD_BYTES, EVICTION_DIVISOR, FRAME_OVERHEAD_BYTES, HISTORY_ENTRY_BYTES, INDEX_ENTRY_BYTES,
+    MIN_INDEX_BYTES,
 };
 
 /// Bytes of envelopes that may be on their way to the disk when it fails, and that the memory then holds in
@@ -60,24 +58,22 @@ pub(crate) struct NewValue {
     pub(crate) cost: Cost,
 }
 
-impl Cost {
-    /// Returns the cost of one value whose envelope has `bytes` bytes. The reference to a large payload is
-    /// never shed.
-    pub(crate) fn of_value(bytes: usize, is_large: bool) -> Self {
-        Cost::of_values(1, bytes, if is_large { bytes } else { 0 })
-    }
+/// Returns the cost of one value whose envelope has `bytes` bytes. The reference to a large payload is
+/// never shed.
+pub(crate) fn cost_of_value(bytes: usize, is_large: bool) -> Cost {
+    cost_of_values(1, bytes, if is_large { bytes } else { 0 })
+}
 
-    /// Returns an upper bound on the cost of a value in a private room, before it is sealed. `bytes` counts
-    /// its subject, its properties and its payload.
-    pub(crate) fn of_private_value(bytes: usize, is_large: bool) -> Self {
-        let unpadded = bytes + ENVELOPE_OVERHEAD_BYTES;
-        let padded = FRAME_SIZES.into_iter().find(|padded| unpadded <= *padded).unwrap_or(unpadded);
-        Cost::of_value(padded + FRAME_OVERHEAD_BYTES, is_large)
-    }
+/// Returns an upper bound on the cost of a value in a private room, before it is sealed. `bytes` counts
+/// its subject, its properties and its payload.
+pub(crate) fn cost_of_private_value(bytes: usize, is_large: bool) -> Cost {
+    let unpadded = bytes + ENVELOPE_OVERHEAD_BYTES;
+    let padded = FRAME_SIZES.into_iter().find(|padded| unpadded <= *padded).unwrap_or(unpadded);
+    cost_of_value(padded + FRAME_OVERHEAD_BYTES, is_large)
+}
 
-    fn of_values(count: usize, bytes: usize, large_bytes: usize) -> Self {
-        Cost { index: count * INDEX_ENTRY_BYTES + large_bytes, whole: count * HISTORY_ENTRY_BYTES + bytes }
-    }
+fn cost_of_values(count: usize, bytes: usize, large_bytes: usize) -> Cost {
+    Cost { index: count * INDEX_ENTRY_BYTES + large_bytes, whole: count * HISTORY_ENTRY_BYTES + bytes }
 }
 
 impl History {
@@ -116,7 +112,7 @@ impl History {
 
     /// Like [`Self::retain`], for a value that the disk has already, and that therefore needs no space there.
     pub(crate) fn retain_stored(&mut self, room: &Room, entry: Entry) {
-        let cost = self.total_cost() + Cost::of_value(entry.size(), entry.is_large);
+        let cost = self.total_cost() + cost_of_value(entry.size(), entry.is_large);
         self.most_stored_bytes = self.most_stored_bytes.max(cost.whole);
         self.retain(room, entry);
     }
@@ -140,7 +136,7 @@ impl History {
     /// before it and are not stored yet. A deletion needs no such check.
     pub(crate) fn admits(&self, room: &Room, value: NewValue, space: Space, pending: Cost) -> bool {
         let current = self.retained_value(room, value.subject).filter(|current| !current.is_deletion());
-        let current_cost = current.map(|current| Cost::of_value(current.size(), current.is_large));
+        let current_cost = current.map(|current| cost_of_value(current.size(), current.is_large));
         if current_cost.is_some_and(|current_cost| value.cost.fits(current_cost)) {
             return true;
         }
@@ -262,7 +258,7 @@ impl Log {
 
     /// Returns the cost of the values and deletions in a log of retained values.
     fn total_cost(&self) -> Cost {
-        Cost::of_values(self.entries.len(), self.bytes, self.large_bytes)
+        cost_of_values(self.entries.len(), self.bytes, self.large_bytes)
     }
 
     /// Returns the cost without the deletions, which can always be evicted.
@@ -272,17 +268,13 @@ impl Log {
 
     fn deletion_cost(&self) -> Cost {
         let shares = self.authors.iter().filter(|(share, _)| is_deletion_share(**share));
-        shares
-            .map(|(_, share)| Cost::of_values(share.entries, share.bytes, 0))
-            .fold(Cost::default(), Add::add)
+        shares.map(|(_, share)| cost_of_values(share.entries, share.bytes, 0)).fold(Cost::default(), Add::add)
     }
 
     /// Returns the cost of an author's values, without its deletions.
     fn author_cost(&self, author: Author) -> Cost {
         let shares = self.authors.range(author..author | Class::Deletion as Author);
-        shares
-            .map(|(_, share)| Cost::of_values(share.entries, share.bytes, 0))
-            .fold(Cost::default(), Add::add)
+        shares.map(|(_, share)| cost_of_values(share.entries, share.bytes, 0)).fold(Cost::default(), Add::add)
     }
 
     /// Returns the bytes of the values that an eviction by `measure` may remove.

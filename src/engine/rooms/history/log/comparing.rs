@@ -3,20 +3,19 @@
 //! An exchange covers a [`Window`] of timestamps. Both sides have to select by the same rules, since every
 //! message that only one side lists is sent to the other.
 
+use warren_model::{MessageId, Room, Timestamp, dating::Steady};
+
 use super::{
     Entry, History, Log,
     shares::{Cutoffs, Measure},
 };
-use crate::{
-    base::model::{MessageId, Room, Timestamp, dating::Steady},
-    engine::rooms::{
-        history::{
-            Early, limits,
-            query::{Found, Query},
-            window::Window,
-        },
-        limits::HISTORY_SYNC_BYTES,
+use crate::engine::rooms::{
+    history::{
+        Early, limits,
+        query::{Found, Query},
+        window::Window,
     },
+    limits::HISTORY_SYNC_BYTES,
 };
 
 /// Bytes of one record in [`Remembered::evicted`]: an author and a timestamp.

@@ -7,16 +7,12 @@
 
 use std::collections::vec_deque::Iter;
 
+use warren_model::{MessageId, Room, Timestamp, Version, batch::Standing, limits::CLOCK_FOLLOWED};
+
 use super::{Entry, History, Log};
-use crate::{
-    base::model::{MessageId, Room, Timestamp, batch::Standing},
-    engine::{
-        api::walk::Bookmark,
-        rooms::{
-            history::{Early, rivals, version::Version},
-            limits::CLOCK_FOLLOWED,
-        },
-    },
+use crate::engine::{
+    api::walk::Bookmark,
+    rooms::history::{Early, rivals},
 };
 
 impl History {

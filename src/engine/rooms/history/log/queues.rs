@@ -1,11 +1,10 @@
 //! Protects the queue of a node without a disk: its own messages that no other member has. When the memory is
 //! full, all other messages are evicted first.
 
+use warren_model::{Room, cursor::Author, dating::Steady};
+
 use super::{Entry, History, Log, shares::Measure};
-use crate::{
-    base::model::{Room, cursor::Author, dating::Steady},
-    engine::rooms::history::limits,
-};
+use crate::engine::rooms::history::limits;
 
 /// The queued messages of one room.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,10 @@
 //! envelope of the latest version, and only the IDs of the others. `database/replacing.rs` does the same on
 //! disk.
 
+use warren_model::Room;
+
 use super::{Entry, History};
-use crate::{base::model::Room, engine::rooms::history::limits};
+use crate::engine::rooms::history::limits;
 
 impl History {
     /// Stores another version of a message. Does nothing if the log does not have that message.

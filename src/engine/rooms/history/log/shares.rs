@@ -4,14 +4,11 @@
 //! The history uses this to evict messages. Exchanges use it too: two members with different budgets both
 //! leave out what exceeds the smaller one, and so compare the same messages.
 
-use super::{Class, Log, Share};
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Timestamp, cursor::Author, dating::Steady},
-    },
-    engine::rooms::history::{Entry, limits},
-};
+use warren_base::flat::FlatMap;
+use warren_model::{Timestamp, cursor::Author, dating::Steady, envelope::Class};
+
+use super::{Log, Share};
+use crate::engine::rooms::history::{Entry, limits};
 
 /// How messages are counted against a budget.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,11 +2,10 @@
 //! *shedding* them. The rest of each entry stays in memory, so only those who need a payload have to ask the
 //! disk for it, with a [`Query::Values`](crate::engine::rooms::history::query::Query::Values).
 
+use warren_model::{MessageId, Room, dating::Steady};
+
 use super::{Entry, History, Log};
-use crate::{
-    base::model::{MessageId, Room, dating::Steady},
-    engine::rooms::history::limits::{EVICTION_DIVISOR, HISTORY_ENTRY_BYTES, INDEX_ENTRY_BYTES},
-};
+use crate::engine::rooms::history::limits::{EVICTION_DIVISOR, HISTORY_ENTRY_BYTES, INDEX_ENTRY_BYTES};
 
 impl History {
     /// Sheds envelopes, the oldest first, until the values take at most `limit` bytes of memory. The disk has the values that

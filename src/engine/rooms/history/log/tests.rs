@@ -1,18 +1,12 @@
 use std::time::Duration;
+use warren_model::envelope::Class;
 
 use proptest::{prelude::*, test_runner::RngSeed};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{envelope::Key, limits::CLOCK_RESERVE};
 
 use super::*;
-use crate::{
-    base::model::cursor::SequenceNumber,
-    engine::rooms::{
-        history::{
-            Key,
-            window::{Terms, Window},
-        },
-        limits::CLOCK_RESERVE,
-    },
-};
+use crate::engine::rooms::history::window::{Terms, Window};
 
 const NOON: u64 = 1_800_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 40_000 };

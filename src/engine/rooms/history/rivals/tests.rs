@@ -1,15 +1,10 @@
 use std::{sync::LazyLock, time::Duration};
 
 use libp2p::PeerId;
+use warren_model::{CEILING, Keep, LATEST, MessageId, Room, envelope::Key};
 
 use super::*;
-use crate::{
-    base::model::{Keep, MessageId, Room},
-    engine::rooms::history::{
-        History, Key,
-        version::{CEILING, LATEST},
-    },
-};
+use crate::engine::rooms::history::History;
 
 const NOON: i64 = 1_800_000_000;
 const HOUR: i64 = 3600;

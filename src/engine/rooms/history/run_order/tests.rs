@@ -1,7 +1,8 @@
 use libp2p::PeerId;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::dating::Dating;
 
 use super::*;
-use crate::base::model::{cursor::SequenceNumber, dating::Dating};
 
 /// The first batch of a run, said at a second of the steady clock.
 fn batch(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Batch {

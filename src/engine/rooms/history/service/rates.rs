@@ -7,18 +7,16 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::{
+    flat::FlatMap,
+    rate_limit::{self, Bucket, Rate},
+};
+use warren_model::{Timestamp, limits::ROOMS};
+use warren_net::internal::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix};
 
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Timestamp, limits::ROOMS},
-        rate_limit::{self, Bucket, Rate},
-    },
-    engine::rooms::{
-        history::{limits, window::Window},
-        limits::HISTORY_PACE,
-    },
-    net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
+use crate::engine::rooms::{
+    history::{limits, window::Window},
+    limits::HISTORY_PACE,
 };
 
 /// The burst of exchanges that one peer may begin: one for each room that two nodes share. Each sorts up to

@@ -3,15 +3,10 @@ use std::time::Duration;
 use libp2p::PeerId;
 use proptest::prelude::*;
 use prost::Message as _;
+use warren_base::hash::sha256;
+use warren_model::{Keep, MessageId, envelope::Key};
 
-use super::{
-    super::{Key, log::History},
-    *,
-};
-use crate::base::{
-    hash::sha256,
-    model::{Keep, MessageId},
-};
+use super::{super::log::History, *};
 
 const NOON: u64 = 1_790_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 64 << 20 };

@@ -3,19 +3,19 @@
 use std::sync::{Arc, LazyLock};
 
 use libp2p::identity::Keypair;
-
-use super::{ENVELOPE_TAG, Envelopes, Epoch};
-use crate::{
-    base::{
-        model::{Content, Data, Timestamp, cursor::SequenceNumber},
-        protobuf::write_bytes,
-    },
-    engine::rooms::envelope::{self, Body, Header},
-    net::{
-        fuzzing::{key, parsed},
-        gossip::link::fuzzing::{Pair, acknowledged, published},
-    },
+use warren_base::protobuf::write_bytes;
+use warren_gossip::internal::{
+    link::fuzzing::{Pair, acknowledged, published},
+    spans::SequenceNumber,
 };
+use warren_model::{
+    Content, Data, Timestamp,
+    abridging::Envelopes,
+    envelope::{self, Body, Header},
+};
+use warren_net::internal::fuzzing::{key, parsed};
+
+use super::{ENVELOPE_TAG, Epoch};
 
 pub(super) static EPOCH: LazyLock<Arc<Epoch>> = LazyLock::new(|| epoch(1));
 

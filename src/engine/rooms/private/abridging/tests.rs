@@ -1,18 +1,13 @@
 use std::sync::Arc;
 
 use fastrand::Rng;
+use warren_gossip::internal::{RawMessage, link::fuzzing::published};
+use warren_model::{envelope::Body, identity};
+use warren_net::internal::fuzzing::{key, peer};
 
 use super::{
     fuzzing::{EPOCH, epoch, framed, members, reading, signed},
     *,
-};
-use crate::{
-    base::identity,
-    engine::rooms::envelope::Body,
-    net::{
-        fuzzing::{key, peer},
-        gossip::{RawMessage, link::fuzzing::published},
-    },
 };
 
 fn line(number: u32, body: &Body) -> Vec<u8> {

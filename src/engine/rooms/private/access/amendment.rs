@@ -10,30 +10,28 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use prost::Message as _;
+use warren_model::{
+    Nick, Role, Room, Timestamp,
+    derivation::{Derivation, KeyBytes, signer},
+    invitation::{
+        secret::Seed,
+        terms::{InvitationId, Lifetime, Terms},
+    },
+    limits::{CLOCK_AHEAD, PEER_ID_END},
+    roster_name::RosterName,
+};
 use zeroize::Zeroizing;
 
 use super::{Access, Change, Denied, MemberView, just_after, relations::seed, seconds};
-use crate::{
-    base::model::{
-        Nick, Role, Room, Timestamp,
-        invitation::{
-            secret::Seed,
-            terms::{InvitationId, Lifetime, Terms},
-        },
-        limits::PEER_ID_END,
-        roster_name::RosterName,
-    },
-    engine::{
-        api::roster::{RecoveryKey, Roster},
-        rooms::limits::CLOCK_AHEAD,
-        rooms::private::{
-            FrameError,
-            keys::{CodeKeys, Derivation, Identity, KeyBytes, PartyKeys, public, random, signer},
-            limits,
-            lineage::Lineage,
-            notice::{Draft, InvitationEntry, Member, NO_SEAL_KEY, State},
-            sightings::Sightings,
-        },
+use crate::engine::{
+    api::roster::{RecoveryKey, Roster},
+    rooms::private::{
+        FrameError,
+        keys::{CodeKeys, Identity, PartyKeys, public, random},
+        limits,
+        lineage::Lineage,
+        notice::{Draft, InvitationEntry, Member, NO_SEAL_KEY, State},
+        sightings::Sightings,
     },
 };
 

@@ -4,15 +4,13 @@
 //! which it could write, so the exchange is the only place where it can prove its invitation.
 
 use libp2p::PeerId;
+use warren_model::{Role, invitation::secret::Ticket};
 
 use super::Access;
-use crate::{
-    base::model::{Role, invitation::secret::Ticket},
-    engine::rooms::private::{
-        Admission, Identity,
-        keys::{PartyKeys, public},
-        notice::InvitationEntry,
-    },
+use crate::engine::rooms::private::{
+    Admission, Identity,
+    keys::{PartyKeys, public},
+    notice::InvitationEntry,
 };
 
 impl Access {

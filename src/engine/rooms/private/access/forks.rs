@@ -11,19 +11,18 @@
 use std::sync::Arc;
 
 use libp2p::PeerId;
+use warren_base::{flat::FlatMap, hash::sha256};
+use warren_model::derivation::{KeyBytes, signer};
 use zeroize::Zeroizing;
 
 use super::{Access, Denied, MemberView, Update, View, is_secret_of};
-use crate::{
-    base::{flat::FlatMap, hash::sha256},
-    engine::rooms::private::{
-        boxes::BoxContent,
-        epoch::Epoch,
-        keys::{Identity, KeyBytes, PartyKeys, signer},
-        limits,
-        lineage::Lineage,
-        notice::{Member, Notice, State},
-    },
+use crate::engine::rooms::private::{
+    boxes::BoxContent,
+    epoch::Epoch,
+    keys::{Identity, PartyKeys},
+    limits,
+    lineage::Lineage,
+    notice::{Member, Notice, State},
 };
 
 /// Bytes of the digest by which two nodes detect that their lineages or forks differ. It is in every request.

@@ -8,18 +8,16 @@
 //! A keeper gets the epochs' topics instead, with which it verifies the messages.
 
 use prost::Message as _;
+use warren_base::base64;
 use zeroize::Zeroizing;
 
 use super::{Access, MemberView, Opened, View, open_frame};
-use crate::{
-    base::base64,
-    engine::rooms::private::{
-        Frame, FrameError,
-        epoch::{Epoch, topic_of},
-        frame::claimed_epoch,
-        keys::random,
-        limits,
-    },
+use crate::engine::rooms::private::{
+    Frame, FrameError,
+    epoch::{Epoch, topic_of},
+    frame::claimed_epoch,
+    keys::random,
+    limits,
 };
 
 /// The keys that accompany messages from a history.

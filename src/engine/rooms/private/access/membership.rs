@@ -7,16 +7,14 @@
 //! the forks.
 
 use libp2p::PeerId;
+use warren_model::{Role, Secret, Timestamp};
 
 use super::{Access, MemberView, View, seconds};
-use crate::{
-    base::model::{Role, Secret, Timestamp},
-    engine::rooms::private::{
-        Admission, ClockReading,
-        expiries::Review,
-        invitation_id, limits,
-        notice::{InvitationEntry, Member},
-    },
+use crate::engine::rooms::private::{
+    Admission, ClockReading,
+    expiries::Review,
+    invitation_id, limits,
+    notice::{InvitationEntry, Member},
 };
 
 /// Once there are this many newcomers, each further one evicts an ephemeral newcomer. Each takes about 300

@@ -9,34 +9,27 @@
 //! This node's guests are the holders of its invitations, and its host is the node that has invited it.
 
 use libp2p::PeerId;
+use warren_model::{
+    Timestamp,
+    derivation::Derivation,
+    invitation::secret::{RoomId, Seed},
+    limits::{RELATIONS, SHARED_SLOT_MIN_MEMBERS},
+    relation::{Relation, With},
+};
 
 use super::Access;
-use crate::{
-    base::model::{
-        Timestamp,
-        invitation::secret::{RoomId, Seed},
-        relation::{Relation, With},
-    },
-    engine::{
-        limits,
-        rooms::private::keys::{self, Identity, PartyKeys},
-    },
-};
+use crate::engine::rooms::private::keys::{self, Identity, PartyKeys};
 
 /// Derives the seed of the invitation that this node adds to a room at the time `changed_at`. The node can
 /// derive the seed again, so it need not store it.
 pub(super) fn seed(own: &Identity, room: &RoomId, changed_at: Timestamp) -> Option<Seed> {
-    let derivation =
-        keys::Derivation::new(b"warren-seed", &*PartyKeys::of_member(own, room).ok()?.seal_secret);
+    let derivation = Derivation::new(b"warren-seed", &*PartyKeys::of_member(own, room).ok()?.seal_secret);
     derivation.secret(b"invitation", &changed_at.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }
 
 /// Derives the relation between the inviter and the holders of an invitation. Both ends get the same secret.
 pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) -> Option<Relation> {
-    Some(Relation {
-        secret: *keys::Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?,
-        with,
-    })
+    Some(Relation { secret: *Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?, with })
 }
 
 impl Access {
@@ -60,17 +53,17 @@ impl Access {
             (keys::public(&PartyKeys::new(&seed).ok()?.signer).ok()? == *invitation.signing_key)
                 .then_some(seed)
         });
-        all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
+        all.extend(seeds.take(RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
 
         let own_key = party.seal_key();
         let own_id = own.peer.to_bytes();
         let mut others: Vec<_> =
             view.roster().current_members().filter(|other| other.peer != own_id).collect();
         // During a hold this member must not write, since the wrong peers may have the room's key.
-        let uses_shared_slot = others.len() >= limits::SHARED_SLOT_MIN_MEMBERS && view.hold.is_none();
+        let uses_shared_slot = others.len() >= SHARED_SLOT_MIN_MEMBERS && view.hold.is_none();
         if uses_shared_slot
             && let Ok(secret) =
-                keys::Derivation::new(b"warren-board", view.ring.current().secret()).secret(b"meet", &[])
+                Derivation::new(b"warren-board", view.ring.current().secret()).secret(b"meet", &[])
         {
             all.push(Relation { secret: *secret, with: With::Members });
         }
@@ -82,7 +75,7 @@ impl Access {
             // The bit above those 32 sorts the owners first.
             u64::from(!other.is_owner) << 32 | distance
         });
-        all.extend(others.into_iter().take(limits::RELATIONS).filter_map(|other| {
+        all.extend(others.into_iter().take(RELATIONS).filter_map(|other| {
             let secret = *keys::shared(&party.seal_secret, other.seal_key[..].try_into().ok()?)?;
             Some(Relation { secret, with: With::Peer(PeerId::from_bytes(&other.peer).ok()?) })
         }));

@@ -3,23 +3,19 @@
 //! A keeper has no member's view of the room, and so no roster.
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Role, Room, invitation::terms::InvitationId, roster_name::RosterName};
 
 use super::Access;
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Role, Room, invitation::terms::InvitationId, roster_name::RosterName},
+use crate::engine::{
+    api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
+    rooms::private::{
+        lineage::is_signed,
+        notice::{InvitationEntry, Member, State},
+        ownership::Ownership,
+        sightings::Sightings,
     },
-    engine::{
-        api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
-        rooms::private::{
-            lineage::is_signed,
-            notice::{InvitationEntry, Member, State},
-            ownership::Ownership,
-            sightings::Sightings,
-        },
-        settings::naming::{Naming, Validity},
-    },
+    settings::naming::{Naming, Validity},
 };
 
 impl Access {

@@ -1,5 +1,6 @@
+use warren_model::limits::INVITATION_AGE;
+
 use super::*;
-use crate::base::model::limits::INVITATION_AGE;
 
 const TIME: Timestamp = Timestamp::from_ms(1_790_000_000_000);
 
@@ -335,7 +336,7 @@ fn many_ended_invitations_leave_no_trace_that_returns() {
 #[cfg(feature = "mainline")]
 #[test]
 fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
-    use crate::base::model::relation::{Relation, With};
+    use warren_model::relation::{Relation, With};
 
     let secret = |access: &Access, own: &Identity, with: With| {
         let mut all: Vec<Relation> = Vec::new();
@@ -442,7 +443,7 @@ fn a_lent_key_opens_stored_frames_but_none_that_just_any_peer_sends() {
 
 #[test]
 fn a_notice_opens_all_earlier_frames_of_its_room_and_no_others() {
-    for (seed, changes) in (0..).zip([1, 33, crate::tests::effort(70, 300)]) {
+    for (seed, changes) in (0..).zip([1, 33, warren_base::testing::effort(70, 300)]) {
         let mut random = fastrand::Rng::with_seed(seed);
         let (owner, mut access) = found();
         let (absent, mut returning) = invite(&owner, &mut access, Role::Member);
@@ -519,7 +520,7 @@ fn a_line_from_before_a_removal_counts_although_its_timestamp_is_hours_ahead() {
     let notice = access.change(&Change::Remove(guest.peer), &owner, removal).expect("an owner");
     access.update(&notice.expect("a change"), &owner).expect("valid");
     let admitted = |lead| {
-        let header = crate::engine::rooms::envelope::Header { lead, ..Default::default() };
+        let header = warren_model::envelope::Header { lead, ..Default::default() };
         access.admitted(&guest.peer, None, header.permission_time(removal.ahead(Duration::from_secs(20_000))))
     };
     assert_eq!([0, 19_999, 20_001, seconds(removal)].map(admitted), [false, false, true, false]);

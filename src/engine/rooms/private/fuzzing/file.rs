@@ -1,16 +1,15 @@
 //! What `tests/fuzz` puts into the file `private-rooms`, and sends as a frame or a notice without a valid signature.
 
+use warren_net::internal::fuzzing::parsed;
+
 use super::{TIME, first_state, identity, lineage, notice};
-use crate::{
-    engine::rooms::private::{
-        Access,
-        frame::Frame,
-        known::{KnownRoom, RoomStatus},
-        known_rooms::KnownRooms,
-        notice::Notice,
-        stored,
-    },
-    net::fuzzing::parsed,
+use crate::engine::rooms::private::{
+    Access,
+    frame::Frame,
+    known::{KnownRoom, RoomStatus},
+    known_rooms::KnownRooms,
+    notice::Notice,
+    stored,
 };
 
 /// Each room that is read keeps its name and its key when the file is written again.

@@ -1,5 +1,6 @@
+use warren_model::{derivation::signer, recovery_code::RecoveryCode};
+
 use super::*;
-use crate::{base::model::recovery_code::RecoveryCode, engine::rooms::private::keys::signer};
 
 const ROOM: RoomId = [7; 16];
 

@@ -7,18 +7,16 @@
 //! invitation still opens the room's notice, nobody else gets messages.
 
 use libp2p::PeerId;
+use warren_model::{Room, Timestamp};
 
 use super::{PrivateEvent, PrivateRooms, exchange::ShownAdmission};
-use crate::{
-    base::model::{Room, Timestamp},
-    engine::{
-        removed::RemovedDevices,
-        rooms::private::{
-            Access, Admission,
-            access::SignedKeeperList,
-            known::{KnownRoom, OwnerWait, RoomStatus},
-            limits,
-        },
+use crate::engine::{
+    removed::RemovedDevices,
+    rooms::private::{
+        Access, Admission,
+        access::SignedKeeperList,
+        known::{KnownRoom, OwnerWait, RoomStatus},
+        limits,
     },
 };
 

@@ -29,26 +29,24 @@ use std::{
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
+use warren_base::{
+    flat::FlatMap,
+    rate_limit::{Bucket, Rate},
+    timeout::io_timeout,
+};
+use warren_model::{Room, invitation::secret::RoomId};
+use warren_net::internal::{
+    protocols::{Caller, Protocol, StreamEvent, Streams, frame},
+    relay::limits::CONNECTIONS,
+};
 
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Room, invitation::secret::RoomId},
-        rate_limit::{Bucket, Rate},
-        timeout::io_timeout,
-    },
-    engine::rooms::private::{
-        Access, Admission, Identity,
-        access::{NoticeBundle, SignedKeeperList},
-        keys::random,
-        known::KnownRoom,
-        limits,
-        notice::Revision,
-    },
-    net::{
-        protocols::{Caller, Protocol, StreamEvent, Streams, frame},
-        relay::limits::CONNECTIONS,
-    },
+use crate::engine::rooms::private::{
+    Access, Admission, Identity,
+    access::{NoticeBundle, SignedKeeperList},
+    keys::random,
+    known::KnownRoom,
+    limits,
+    notice::Revision,
 };
 
 /// Maximum number of concurrent exchanges of notices that this node begins, and likewise of those that peers
@@ -447,9 +445,10 @@ impl Question {
 #[cfg(test)]
 mod tests {
     use libp2p::identity::Keypair;
+    use warren_model::Timestamp;
 
     use super::*;
-    use crate::{base::model::Timestamp, engine::rooms::private::known::RoomStatus};
+    use crate::engine::rooms::private::known::RoomStatus;
 
     /// A question, and the answer of a peer that has the same notice.
     fn exchange() -> (Question, Message) {

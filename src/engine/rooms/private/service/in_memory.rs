@@ -44,13 +44,11 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     use libp2p::identity::Keypair;
+    use warren_model::{Role, Room, Timestamp, limits};
+    use warren_net::internal::protocols::{Streams, streams::Behaviour};
 
     use super::*;
-    use crate::{
-        base::model::{Role, Room, Timestamp, limits},
-        engine::rooms::Settings,
-        net::protocols::{Streams, streams::Behaviour},
-    };
+    use crate::engine::rooms::Settings;
 
     fn node() -> PrivateRooms {
         let streams = Streams::new(Behaviour::default().control(), Arc::default());

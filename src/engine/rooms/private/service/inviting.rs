@@ -4,16 +4,16 @@
 
 use std::time::Instant;
 
+use libp2p::PeerId;
+use warren_model::{
+    Role, Room, Secret, Timestamp, features,
+    invitation::terms::{InvitationId, Terms},
+    roster_name::RosterName,
+};
+
 use super::{PrivateEvent, PrivateRooms};
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            Role, Room, Secret, Timestamp,
-            invitation::terms::{InvitationId, Terms},
-            roster_name::RosterName,
-        },
-    },
+    base::logs,
     engine::{
         api::Refusal,
         rooms::private::{
@@ -24,7 +24,6 @@ use crate::{
         },
     },
 };
-use libp2p::PeerId;
 
 impl PrivateRooms {
     /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get.

@@ -7,13 +7,11 @@ use std::{
 };
 
 use smol::future;
+use warren_base::store::{self, StateFile, Written};
+use warren_model::{Room, features};
 
 use crate::{
-    base::{
-        features, files,
-        model::Room,
-        store::{self, StateFile, Written},
-    },
+    base::files,
     engine::rooms::{
         Settings,
         private::{

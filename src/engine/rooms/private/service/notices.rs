@@ -7,23 +7,18 @@
 use std::{io, time::Instant};
 
 use libp2p::PeerId;
+use warren_model::{Room, features, invitation::secret::RoomId};
+use warren_net::internal::{connections::table::PendingPeer, protocols::StreamEvent};
 
 use super::{
     PrivateEvent, PrivateRooms,
     exchange::{Exchanged, Incoming, Message, NoticeAnswer, Reply},
 };
-use crate::{
-    base::{
-        features,
-        model::{Room, invitation::secret::RoomId},
-    },
-    engine::rooms::private::{
-        Access,
-        access::NoticeBundle,
-        known::{KnownRoom, RoomStatus},
-        limits,
-    },
-    net::{connections::table::PendingPeer, protocols::StreamEvent},
+use crate::engine::rooms::private::{
+    Access,
+    access::NoticeBundle,
+    known::{KnownRoom, RoomStatus},
+    limits,
 };
 
 impl PrivateRooms {

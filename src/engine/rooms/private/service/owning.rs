@@ -2,25 +2,20 @@
 //! holder of the room's recovery code.
 
 use libp2p::PeerId;
+use warren_model::{
+    Room, Timestamp, features,
+    recovery_code::{Head, RecoveryCode},
+};
 
 use super::PrivateRooms;
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            recovery_code::{Head, RecoveryCode},
-        },
-    },
-    engine::{
-        api::{Refusal, roster::Roster},
-        rooms::private::{
-            Access, Amendment, Change, Denied,
-            access::NoticeBundle,
-            keys::{CodeKeys, random},
-            known::{ClosedRoom, KnownRoom},
-            limits,
-        },
+use crate::engine::{
+    api::{Refusal, roster::Roster},
+    rooms::private::{
+        Access, Amendment, Change, Denied,
+        access::NoticeBundle,
+        keys::{CodeKeys, random},
+        known::{ClosedRoom, KnownRoom},
+        limits,
     },
 };
 

@@ -15,25 +15,23 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_base::{
+    flat::FlatMap,
+    rate_limit::{Bucket, Rate},
+};
+use warren_model::{
+    Room,
+    limits::{DHT_QUERY_BURST, ROOMS},
+};
+use warren_net::internal::{
+    connections::table::PendingPeer,
+    limits::STREAMS_PER_PEER,
+    transport::limits::{STREAM_BURST, STREAM_INTERVAL},
+};
 
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Room, limits::ROOMS},
-        rate_limit::{Bucket, Rate},
-    },
-    engine::{
-        limits::DHT_QUERY_BURST,
-        rooms::private::{
-            known::KnownRoom,
-            limits::{NOTICE_SETTLE, NOTICE_TIMEOUT},
-        },
-    },
-    net::{
-        connections::table::PendingPeer,
-        limits::STREAMS_PER_PEER,
-        transport::limits::{STREAM_BURST, STREAM_INTERVAL},
-    },
+use crate::engine::rooms::private::{
+    known::KnownRoom,
+    limits::{NOTICE_SETTLE, NOTICE_TIMEOUT},
 };
 
 /// Maximum burst of questions, and so of streams, that this node sends to one peer. The peer closes the

@@ -8,12 +8,11 @@ mod returning;
 mod stories;
 mod terms;
 
+use warren_model::invitation::secret::RoomId;
+
 use self::family::{Family, room};
 use super::*;
-use crate::{
-    base::model::invitation::secret::RoomId,
-    engine::rooms::private::{access::NoticeBundle, lineage::Lineage},
-};
+use crate::engine::rooms::private::{access::NoticeBundle, lineage::Lineage};
 
 const LAPTOP: usize = 0;
 const PI: usize = 1;

@@ -2,12 +2,11 @@
 //! open the room to this node, or shut this node out. An open room has an `Access`, and a closed room has a
 //! `ClosedRoom`.
 
+use warren_model::{Role, Room, Secret, Timestamp, invitation::secret::Ticket};
+
 use super::PrivateEvent;
 use crate::{
-    base::{
-        logs,
-        model::{Role, Room, Secret, Timestamp, invitation::secret::Ticket},
-    },
+    base::logs,
     engine::rooms::private::{
         Access, Denied, Identity, OwnershipChange, Update,
         access::{NoticeBundle, seconds},

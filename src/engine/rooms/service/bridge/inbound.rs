@@ -6,18 +6,18 @@
 //! its own, if it has vouched for them itself. A restored leaf gets its own retained messages back.
 
 use prost::Message as _;
+use warren_base::hash::sha256;
+use warren_model::{
+    Room, Subject,
+    cursor::author_of,
+    dating, leaf,
+    provenance::{Source, Voucher},
+};
 
 use super::{Bridge, BridgedMessage, FarEnd, outbound::decode};
 use crate::{
-    base::{
-        hash::sha256,
-        logs,
-        model::{Room, Subject, cursor::author_of, dating, leaf},
-    },
-    engine::rooms::{
-        provenance::{Source, Voucher},
-        service::{repeats, sending::Arrival},
-    },
+    base::logs,
+    engine::rooms::service::{repeats, sending::Arrival},
 };
 
 /// Separates the tags of vouchers from all else that is derived from a hub's key.
@@ -178,15 +178,13 @@ mod tests {
     use std::{sync::Arc, time::Instant};
 
     use libp2p::identity::Keypair;
+    use warren_model::testing::{nick, room};
+    use warren_net::internal::protocols::{Streams, streams::Behaviour};
 
     use super::*;
-    use crate::{
-        engine::{
-            api::EventBus,
-            rooms::{Rooms, Settings, service::shared::Shared},
-        },
-        net::protocols::{Streams, streams::Behaviour},
-        tests::{nick, room},
+    use crate::engine::{
+        api::EventBus,
+        rooms::{Rooms, Settings, service::shared::Shared},
     };
 
     fn hub() -> Rooms {

@@ -10,15 +10,11 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{
-            dating::{Steady, millis},
-            leaf,
-        },
-    },
-    engine::rooms::provenance::Voucher,
+use warren_base::flat::FlatMap;
+use warren_model::{
+    dating::{Steady, millis},
+    leaf,
+    provenance::Voucher,
 };
 
 /// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that

@@ -10,30 +10,28 @@
 
 use std::{collections::VecDeque, ops::Range};
 
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::author_of,
+    leaf,
+    provenance::{Provenance, Source, Voucher},
+};
+
 use super::{BridgedMessage, FarEnd, index::Index, prefixes::PrefixTracker};
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{
-            Room, Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{SequenceNumber, author_of},
-            leaf,
+use crate::engine::rooms::{
+    history::{
+        Entry,
+        ledger::{
+            Ledger,
+            link_progress::{LinkProgress, scope_hash},
         },
+        limits::{QUERY_BYTES, QUERY_ENTRIES},
+        query::Query,
     },
-    engine::rooms::{
-        history::{
-            Entry,
-            ledger::{
-                Ledger,
-                link_progress::{LinkProgress, scope_hash},
-            },
-            limits::{QUERY_BYTES, QUERY_ENTRIES},
-            query::Query,
-        },
-        provenance::{Provenance, Source, Voucher},
-        service::{privacy::decode_batch, repeats, shared::Shared},
-    },
+    service::{privacy::decode_batch, repeats, shared::Shared},
 };
 
 /// The indexes and the page of the log from which messages for far ends are read.

@@ -5,27 +5,24 @@
 //!
 //! The search reads the room's log page by page.
 
-use crate::{
-    base::{
-        flat::FlatSet,
-        model::{
-            Room,
-            batch::{Batch, Origin},
-            leaf,
-        },
+use warren_base::flat::FlatSet;
+use warren_model::{
+    Room,
+    batch::{Batch, Origin},
+    leaf,
+};
+
+use crate::engine::rooms::{
+    history::{
+        Entry,
+        ledger::prefixes::UsedPrefixes,
+        query::{Found, Query},
     },
-    engine::rooms::{
-        history::{
-            Entry,
-            ledger::prefixes::UsedPrefixes,
-            query::{Found, Query},
-        },
-        limits,
-        service::{
-            privacy::decode_batch,
-            shared::Shared,
-            tasks::{self, Task},
-        },
+    limits,
+    service::{
+        privacy::decode_batch,
+        shared::Shared,
+        tasks::{self, Task},
     },
 };
 

@@ -12,19 +12,17 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, spans::Span};
+use warren_model::{Room, Timestamp};
 
-use crate::{
-    base::model::{Room, Timestamp, spans::Span},
-    engine::{
-        api::Refusal,
-        limits::DELIVERY,
-        rooms::{
-            history::{exchange::Ended, receipt::Receipt, sweep::Sweep},
-            limits,
-            service::shared::Shared,
-        },
+use crate::engine::{
+    api::Refusal,
+    limits::DELIVERY,
+    rooms::{
+        history::{exchange::Ended, receipt::Receipt, sweep::Sweep},
+        limits,
+        service::shared::Shared,
     },
-    net::gossip::Router,
 };
 
 /// How often a waiting publisher compares histories with the members that have not acknowledged its messages.

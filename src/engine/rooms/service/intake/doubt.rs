@@ -4,17 +4,15 @@
 //! readers could get it twice. But it may never have arrived, so they get a gap, and its author keeps it.
 
 use libp2p::PeerId;
+use warren_model::{Room, cursor::author_of};
 
-use crate::{
-    base::model::{Room, cursor::author_of},
-    engine::rooms::{
-        history::{
-            Entry,
-            ledger::{Checkpoint, unreadable::UnreadableMessage},
-            window::Window,
-        },
-        service::shared::Shared,
+use crate::engine::rooms::{
+    history::{
+        Entry,
+        ledger::{Checkpoint, unreadable::UnreadableMessage},
+        window::Window,
     },
+    service::shared::Shared,
 };
 
 /// A numbered message that is not known to have arrived before.

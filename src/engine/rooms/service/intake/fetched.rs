@@ -8,24 +8,24 @@
 use std::cmp::Reverse;
 
 use libp2p::PeerId;
+use warren_gossip::internal::message_id;
+use warren_model::{
+    MessageId, Room, Timestamp,
+    batch::Origin,
+    dating::{Dating, Steady, millis},
+    envelope::{self, Envelope, Key, OpenError},
+    features,
+};
 
 use super::{Intake, doubt::Doubt, validate_as_keeper};
 use crate::{
-    base::{
-        features, logs,
-        model::{
-            MessageId, Room, Timestamp,
-            batch::{Batch, Origin},
-            dating::{Dating, Steady, millis},
-        },
-    },
+    base::logs,
     engine::{
         limits::HISTORY_YOUNG,
         rooms::{
             authors::AuthorRates,
-            envelope::{self, Envelope, OpenError},
             history::{
-                Entry, Key, ledger::unreadable::UnreadableMessage, limits::HISTORY_PER_TURN, numbers,
+                Entry, ledger::unreadable::UnreadableMessage, limits::HISTORY_PER_TURN, numbers,
                 service::Ended,
             },
             limits,
@@ -40,7 +40,6 @@ use crate::{
             },
         },
     },
-    net::gossip::message_id,
 };
 
 /// A replacement that was found ahead, in a correction that has yet to be validated.
@@ -233,7 +232,7 @@ impl Intake {
         entry.arrived = shared.clocks.steady();
         entry.said.is_exact &= author == peer || !may_be_keeper(room, peer, shared);
         let endings = envelope.header.endings.clone();
-        let batch = Batch::of_entry(envelope, &entry, Origin::Earlier);
+        let batch = entry.batch(envelope, Origin::Earlier);
         if *is_for_values && !is_retained_only {
             return Ok(!is_ignored && shared.log.retain_early(room, batch, entry, shared.clocks.now()));
         }

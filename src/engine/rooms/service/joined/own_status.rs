@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use crate::net::gossip::limits::PUBLISH_PATIENCE;
+use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 
 /// The hold and the invitation that this node had at the room's latest event.
 #[derive(Default)]

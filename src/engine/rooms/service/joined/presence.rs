@@ -9,15 +9,12 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::{Nick, OfflineAfter, Timestamp, envelope::Envelope};
+use warren_net::internal::connections::limits::ROOM_LINKS;
 
-use crate::{
-    base::model::{Nick, OfflineAfter, Timestamp},
-    engine::rooms::{
-        envelope::Envelope,
-        limits,
-        members::{Announcer, MemberChange, Members, Sign, answer_chance},
-    },
-    net::connections::limits::ROOM_LINKS,
+use crate::engine::rooms::{
+    limits,
+    members::{Announcer, MemberChange, Members, Sign, answer_chance},
 };
 
 /// Mean time between the answers to a newcomer, in a large room whose members send heartbeats. A burst of
@@ -343,8 +340,10 @@ impl Presence {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use warren_gossip::internal::spans::SequenceNumber;
+    use warren_model::envelope::Body;
+
     use super::*;
-    use crate::{base::model::cursor::SequenceNumber, engine::rooms::envelope::Body};
 
     const NOON_MS: u64 = 1_790_000_000_000;
 

@@ -10,15 +10,14 @@ use std::{
 };
 
 use libp2p::PeerId;
-
-use crate::{
-    engine::rooms::{abridging::Envelopes, private::Access},
-    net::gossip::{
-        Router, TopicId,
-        link::{self, Abridgers},
-        set_audience,
-    },
+use warren_gossip::internal::{
+    Router, TopicId,
+    link::{self, Abridgers},
+    set_audience,
 };
+use warren_model::abridging::Envelopes;
+
+use crate::engine::rooms::private::Access;
 
 /// How long members still receive messages under the former key, from those that do not have the new one yet.
 const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
@@ -158,8 +157,9 @@ impl Codecs {
 
 #[cfg(test)]
 mod tests {
+    use warren_model::limits::ROOMS;
+
     use super::*;
-    use crate::base::model::limits::ROOMS;
 
     /// Returns a room that has subscribed to the topic `a`.
     fn subscribed(now: Instant) -> (Subscription, Codecs, Router) {

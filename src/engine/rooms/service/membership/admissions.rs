@@ -7,16 +7,11 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_model::{Room, Secret, Timestamp, features, invitation::secret::RoomId};
 
-use crate::{
-    base::{
-        features,
-        model::{Room, Secret, Timestamp, invitation::secret::RoomId},
-    },
-    engine::rooms::{
-        private::{Access, Admission},
-        service::clocks::Clocks,
-    },
+use crate::engine::rooms::{
+    private::{Access, Admission},
+    service::clocks::Clocks,
 };
 
 /// How long an invitation that the pairing of two nodes delivers counts as new, whatever the clocks say. An
@@ -120,11 +115,10 @@ impl Admissions {
 mod tests {
     use std::time::SystemTime;
 
+    use warren_model::Role;
+
     use super::*;
-    use crate::{
-        base::model::Role,
-        engine::rooms::{Settings, clock::PersistentClock},
-    };
+    use crate::engine::rooms::{Settings, clock::PersistentClock};
 
     const ROOM: RoomId = [1; 16];
 

@@ -5,20 +5,15 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::{Room, Secret, features};
 
 use super::Membership;
-use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        features,
-        model::{Room, Secret},
-    },
-    engine::{
-        api::Event,
-        rooms::{
-            private::{Admission, ClockReading, Hold, limits},
-            service::clocks::Clocks,
-        },
+use crate::engine::{
+    api::Event,
+    rooms::{
+        private::{Admission, ClockReading, Hold, limits},
+        service::clocks::Clocks,
     },
 };
 

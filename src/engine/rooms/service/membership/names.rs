@@ -8,20 +8,15 @@
 //! [`Names`] has the names that must not be imitated, and [`PeerNames`] compares a peer's name with them.
 
 use libp2p::PeerId;
+use warren_model::{
+    Nick, Room, features,
+    names::{Look, look_of},
+    roster_name::{RosterName, composed},
+};
 
-use crate::{
-    base::{
-        features,
-        model::{
-            Nick, Room,
-            names::{Look, look_of},
-            roster_name::{RosterName, composed},
-        },
-    },
-    engine::{
-        rooms::service::{joined::JoinedRooms, moderation::Moderation, privacy::Privacy},
-        settings::contacts::Contact,
-    },
+use crate::engine::{
+    rooms::service::{joined::JoinedRooms, moderation::Moderation, privacy::Privacy},
+    settings::contacts::Contact,
 };
 
 /// The names that other peers must not imitate: this node's, its contacts', and those in the rosters.
@@ -263,13 +258,11 @@ mod tests {
     use std::{net::Ipv4Addr, sync::Arc, time::Instant};
 
     use libp2p::identity::Keypair;
+    use warren_model::Timestamp;
+    use warren_net::internal::protocols::{Streams, streams::Behaviour};
 
     use super::*;
-    use crate::{
-        base::model::Timestamp,
-        engine::rooms::{Settings, members::Sign, service::joined::JoinedRoom},
-        net::protocols::{Streams, streams::Behaviour},
-    };
+    use crate::engine::rooms::{Settings, members::Sign, service::joined::JoinedRoom};
 
     /// A node called `ada` in the room `den`.
     struct Node {

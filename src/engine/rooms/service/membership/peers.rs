@@ -2,20 +2,15 @@
 //! name is shown, and `Moderation` whose messages are accepted.
 
 use libp2p::PeerId;
+use warren_model::{Nick, Room, batch::Batch, features};
 
 use super::{
     Membership,
     names::{Names, PeerNames},
 };
-use crate::{
-    base::{
-        features,
-        model::{Nick, Room, batch::Batch},
-    },
-    engine::{
-        api::Departure,
-        rooms::{Settings, service::clocks::Clocks},
-    },
+use crate::engine::{
+    api::Departure,
+    rooms::{Settings, service::clocks::Clocks},
 };
 
 impl Membership {

@@ -8,21 +8,23 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, TopicId};
+use warren_model::{
+    Nick, Room,
+    envelope::{
+        Body, Envelope,
+        marks::{MISSING, TYPING},
+    },
+    features,
+    metrics::Validation,
+};
 
 use super::{MemberEvent, Membership};
 use crate::{
-    base::{
-        features, logs,
-        metrics::Validation,
-        model::{Nick, Room},
-    },
+    base::logs,
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
         rooms::{
-            envelope::{
-                Body, Envelope,
-                marks::{MISSING, TYPING},
-            },
             members::{Announcer, MemberChange, Members, Sign},
             service::{
                 Context, RoomEvent,
@@ -31,7 +33,6 @@ use crate::{
             },
         },
     },
-    net::gossip::{Router, TopicId},
 };
 
 impl Membership {

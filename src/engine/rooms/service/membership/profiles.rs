@@ -4,15 +4,11 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Room, limits::MEMBERS, profile::Profile};
 
 use super::Membership;
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{Room, limits::MEMBERS, profile::Profile},
-    },
-    engine::{api::boards::Announced, settings::Grantee},
-};
+use crate::engine::{api::boards::Announced, settings::Grantee};
 
 /// Minimum time between two announcements that only report a change of this node's profile.
 const PROFILE_PAUSE: Duration = Duration::from_secs(1);

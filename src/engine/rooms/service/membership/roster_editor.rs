@@ -3,19 +3,17 @@
 //! `PrivateRooms` sign the change.
 
 use libp2p::PeerId;
+use warren_model::{
+    Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode, roster_name::RosterName,
+};
 
 use super::Membership;
-use crate::{
-    base::model::{
-        Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode, roster_name::RosterName,
+use crate::engine::{
+    api::{
+        Refusal,
+        roster::{CodeRequest, Device, Roster},
     },
-    engine::{
-        api::{
-            Refusal,
-            roster::{CodeRequest, Device, Roster},
-        },
-        rooms::{private::Change, service::clocks::Clocks},
-    },
+    rooms::{private::Change, service::clocks::Clocks},
 };
 
 /// Changes the rosters of the rooms that this node owns. Each change gets a new timestamp from `clocks`.

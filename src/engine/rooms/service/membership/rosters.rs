@@ -2,14 +2,12 @@
 //! online members show. `roster_editor.rs` changes rosters.
 
 use libp2p::PeerId;
+use warren_model::{Room, features};
 
 use super::Membership;
-use crate::{
-    base::{features, model::Room},
-    engine::{
-        api::{Refusal, roster::Roster},
-        rooms::service::clocks::Clocks,
-    },
+use crate::engine::{
+    api::{Refusal, roster::Roster},
+    rooms::service::clocks::Clocks,
 };
 
 impl Membership {

@@ -10,10 +10,12 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, link::Abridgers};
+use warren_model::{Room, features};
 
 use super::{MemberEvent, Membership};
 use crate::{
-    base::{features, logs, model::Room},
+    base::logs,
     engine::{
         api::{
             Answer, AnswerSender, Departure, Event, EventBus, Refusal, reply,
@@ -24,7 +26,6 @@ use crate::{
             service::{Context, clocks::Clocks},
         },
     },
-    net::gossip::{Router, link::Abridgers},
 };
 
 impl Membership {

@@ -3,7 +3,7 @@
 //! A node visits a room for as long as a client such as `warren pub` or `warren sub` is connected, and leaves
 //! the room with the last such client. It stays in a room that the user has joined.
 
-use crate::base::model::Room;
+use warren_model::Room;
 
 /// The visits of all clients.
 #[derive(Default)]

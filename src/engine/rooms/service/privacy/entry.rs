@@ -5,11 +5,10 @@
 //! restore that holds for its options too, which are younger than its state. The room of such an option is *withheld*:
 //! it stays closed until the user chooses it.
 
+use warren_model::{Room, features};
+
 use super::Privacy;
-use crate::{
-    base::{features, model::Room},
-    engine::{api::Refusal, rooms::known_names},
-};
+use crate::engine::{api::Refusal, rooms::known_names};
 
 /// How clearly the user has asked for a room, should it turn out to be public.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,16 +2,14 @@
 //! rooms give permissions, since the roster of a room that this node has left may be outdated.
 
 use libp2p::PeerId;
+use warren_model::{Role, Room, roster_name::RosterName};
 
 use super::Privacy;
-use crate::{
-    base::model::{Role, Room, roster_name::RosterName},
-    engine::{
-        rooms::private::Access,
-        settings::{
-            Grantee,
-            naming::{Naming, Validity},
-        },
+use crate::engine::{
+    rooms::private::Access,
+    settings::{
+        Grantee,
+        naming::{Naming, Validity},
     },
 };
 

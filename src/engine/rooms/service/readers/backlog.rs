@@ -1,15 +1,11 @@
 //! The backlog collects earlier messages of a room, which `Readers` then shows in one piece in frontends for
 //! people, such as the terminal. It does no I/O.
 
-use crate::{
-    base::{
-        features,
-        model::{Message, Timestamp},
-    },
-    engine::{
-        limits::CONTROL_EVENT_BYTES,
-        rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::fill_quotes_from_page},
-    },
+use warren_model::{Message, Timestamp, features, limits::CLOCK_FOLLOWED};
+
+use crate::engine::{
+    limits::CONTROL_EVENT_BYTES,
+    rooms::{history::limits::RETAINED_SUBJECTS, service::presentation::fill_quotes_from_page},
 };
 
 /// Maximum bytes of earlier messages that a terminal or a page gets at once, in addition to retained values.
@@ -81,7 +77,7 @@ impl Backlog {
         self.messages.reverse();
         self.messages.retain(|message| {
             let is_chat = message.content.is_conversation();
-            let is_future = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
+            let is_future = message.time_ms > now.ahead(CLOCK_FOLLOWED).ms();
             let budget = match (is_chat, is_future) {
                 (true, false) => &mut past_chat_budget,
                 (true, true) => &mut future_chat_budget,

@@ -1,24 +1,22 @@
 //! Gives held messages to the readers that may get them [ahead of the log](crate::engine::api::overtaking).
 
 use libp2p::PeerId;
+use warren_model::{
+    Room,
+    batch::{Appended, Batch},
+    dating::Steady,
+};
 
-use crate::{
-    base::model::{
-        Room,
-        batch::{Appended, Batch},
-        dating::Steady,
+use crate::engine::{
+    api::{
+        delivery::{Cache, Delivery},
+        feed::Feed,
+        overtaking::HeldMessages,
+        queue::Queue,
     },
-    engine::{
-        api::{
-            delivery::{Cache, Delivery},
-            feed::Feed,
-            overtaking::HeldMessages,
-            queue::Queue,
-        },
-        rooms::{
-            order::Order,
-            service::{large::References, presentation::present_new, shared::Shared},
-        },
+    rooms::{
+        order::Order,
+        service::{large::References, presentation::present_new, shared::Shared},
     },
 };
 

@@ -5,22 +5,21 @@
 
 use std::ops::Range;
 
-use crate::{
-    base::model::Room,
-    engine::{
-        api::{
-            Audience, WholeEnvelope,
-            internal::Responder,
-            log_page::{LogPage, LogRequest},
+use warren_model::Room;
+
+use crate::engine::{
+    api::{
+        Audience, WholeEnvelope,
+        internal::Responder,
+        log_page::{LogPage, LogRequest},
+    },
+    rooms::{
+        history::{
+            Entry,
+            query::{Found, Query},
+            sieve::Wanted,
         },
-        rooms::{
-            history::{
-                Entry,
-                query::{Found, Query},
-                sieve::Wanted,
-            },
-            service::{Rooms, presentation::presented_batch, shared::Shared},
-        },
+        service::{Rooms, presentation::presented_batch, shared::Shared},
     },
 };
 

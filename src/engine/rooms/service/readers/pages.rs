@@ -14,45 +14,42 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use warren_model::{
+    Pattern, Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    cursor::{Author, Cursor, author_of},
+    dating::{Steady, millis},
+    features,
+};
+
 use super::{
     Readers,
     retained::{Walked, give_retained},
     successors,
 };
-use crate::{
-    base::{
-        features,
-        model::{
-            Pattern, Room, Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::{Author, Cursor, author_of},
-            dating::{Steady, millis},
-        },
+use crate::engine::{
+    api::{
+        delivery::{Cache, Delivery},
+        feed::Feed,
+        queue::Queue,
+        start_point::{MessageInfo, StartPoint},
     },
-    engine::{
-        api::{
-            delivery::{Cache, Delivery},
-            feed::Feed,
-            queue::Queue,
-            start_point::{MessageInfo, StartPoint},
+    rooms::{
+        history::{
+            Entry,
+            ledger::Ledger,
+            limits::{HISTORY_FIRST, QUERY_BYTES},
+            query::{Found, Query, Want},
+            runs::{End, PartSinceJoin, Run},
+            sieve::{Shortcuts, Wanted},
         },
-        rooms::{
-            history::{
-                Entry,
-                ledger::Ledger,
-                limits::{HISTORY_FIRST, QUERY_BYTES},
-                query::{Found, Query, Want},
-                runs::{End, PartSinceJoin, Run},
-                sieve::{Shortcuts, Wanted},
-            },
-            limits,
-            order::Order,
-            service::{
-                presentation::present,
-                privacy::decode_batch,
-                repair::{awaits_repair, rewind, take_repaired_query},
-                shared::Shared,
-            },
+        limits,
+        order::Order,
+        service::{
+            presentation::present,
+            privacy::decode_batch,
+            repair::{awaits_repair, rewind, take_repaired_query},
+            shared::Shared,
         },
     },
 };

@@ -4,33 +4,32 @@
 
 use std::sync::Arc;
 
-use crate::{
-    base::model::{
-        Content, Room,
-        batch::{Batch, Origin},
+use warren_model::{
+    Content, Room,
+    batch::{Batch, Origin},
+};
+
+use crate::engine::{
+    api::{
+        Event, Refusal,
+        feed::Feed,
+        internal::{Responder, Retained},
+        queue::Queue,
+        walk::Walk,
     },
-    engine::{
-        api::{
-            Event, Refusal,
-            feed::Feed,
-            internal::{Responder, Retained},
-            queue::Queue,
-            walk::Walk,
+    limits::FEED_BYTES,
+    rooms::{
+        history::{
+            Entry, History,
+            limits::{QUERY_BYTES, QUERY_ENTRIES},
+            query::{Found, Query},
         },
-        limits::FEED_BYTES,
-        rooms::{
-            history::{
-                Entry, History,
-                limits::{QUERY_BYTES, QUERY_ENTRIES},
-                query::{Found, Query},
-            },
-            service::{
-                Rooms,
-                presentation::presented_value,
-                privacy::decode_batch,
-                shared::Shared,
-                tasks::{self, Task},
-            },
+        service::{
+            Rooms,
+            presentation::presented_value,
+            privacy::decode_batch,
+            shared::Shared,
+            tasks::{self, Task},
         },
     },
 };

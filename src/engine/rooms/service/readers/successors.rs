@@ -3,19 +3,18 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    base::model::{Timestamp, batch::Origin, cursor::Position, dating::Steady},
-    engine::{
-        api::feed::Feed,
-        rooms::{
-            history::{
-                Entry,
-                ledger::Ledger,
-                limits::QUERY_BYTES,
-                query::{Query, Want},
-            },
-            service::{presentation::presented_batch, shared::Shared},
+use warren_model::{Timestamp, batch::Origin, cursor::Position, dating::Steady};
+
+use crate::engine::{
+    api::feed::Feed,
+    rooms::{
+        history::{
+            Entry,
+            ledger::Ledger,
+            limits::QUERY_BYTES,
+            query::{Query, Want},
         },
+        service::{presentation::presented_batch, shared::Shared},
     },
 };
 

@@ -6,22 +6,19 @@
 
 use std::time::{Duration, Instant};
 
+use warren_model::{
+    Room, Timestamp,
+    cursor::author_of,
+    dating::{Steady, millis},
+    metrics::Recall,
+};
+
 use super::{Recovery, is_withheld, own_terms};
-use crate::{
-    base::{
-        metrics::Recall,
-        model::{
-            Room, Timestamp,
-            cursor::author_of,
-            dating::{Steady, millis},
-        },
-    },
-    engine::rooms::{
-        history::{ledger::Checkpoint, limits::QUERY_RUNS, link::News, numbers, query::Want, window::Window},
-        limits,
-        order::{NewsAnswer, Order},
-        service::{Context, intake::Fetched, readers::AwaitedNews, shared::Shared},
-    },
+use crate::engine::rooms::{
+    history::{ledger::Checkpoint, limits::QUERY_RUNS, link::News, numbers, query::Want, window::Window},
+    limits,
+    order::{NewsAnswer, Order},
+    service::{Context, intake::Fetched, readers::AwaitedNews, shared::Shared},
 };
 
 /// How long a reader waits for a sweep before the news are requested. Most sweeps are over by then.

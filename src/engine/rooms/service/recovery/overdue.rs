@@ -3,12 +3,11 @@
 //! author still has.
 
 use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+use warren_model::{Room, features};
+use warren_net::internal::protocols::{Lease, Streams};
 
-use crate::{
-    base::{features, flat::FlatMap, model::Room},
-    engine::rooms::{history::service::delay, service::shared::Shared},
-    net::protocols::{Lease, Streams},
-};
+use crate::engine::rooms::{history::service::delay, service::shared::Shared};
 
 /// Maximum number of overdue members that are dialled at a time. Even if each takes a whole round of ten minutes,
 /// a full room takes less than half of the default of `--keep`.

@@ -14,33 +14,30 @@ use std::{ops::Range, time::Duration};
 
 use futures::channel::oneshot;
 use libp2p::PeerId;
+use warren_model::{
+    Room, Timestamp,
+    cursor::author_of,
+    dating::{Dating, Steady, millis},
+    features,
+    limits::CLOCK_AHEAD,
+};
 
 use super::{Recovery, news::narrow_to_news};
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            cursor::author_of,
-            dating::{Dating, Steady, millis},
+use crate::engine::{
+    api::start_point::MessageInfo,
+    limits::HISTORY_YOUNG,
+    rooms::{
+        history::{
+            ledger::{Checkpoint, Ledger, undelivered::Undelivered},
+            link::{DataRequest, DataResponse, Link, Need, News},
+            numbers::{self, Interest},
+            query::{Found, Query, Want},
+            runs::RunId,
+            window::Window,
         },
-    },
-    engine::{
-        api::start_point::MessageInfo,
-        limits::HISTORY_YOUNG,
-        rooms::{
-            history::{
-                ledger::{Checkpoint, Ledger, undelivered::Undelivered},
-                link::{DataRequest, DataResponse, Link, Need, News},
-                numbers::{self, Interest},
-                query::{Found, Query, Want},
-                runs::RunId,
-                window::Window,
-            },
-            limits,
-            order::Order,
-            service::shared::Shared,
-        },
+        limits,
+        order::Order,
+        service::shared::Shared,
     },
 };
 
@@ -193,7 +190,7 @@ fn supply(
             if !only_unnumbered && !window.has_only_values() {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
-                response.selection.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
+                response.selection.leave_out_from(shared.clocks.hybrid().now().ahead(CLOCK_AHEAD));
             }
             // The unnumbered messages at the start of a sweep do not show whether the sweep continues.
             if has_retained || !only_unnumbered {

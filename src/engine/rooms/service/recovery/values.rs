@@ -7,21 +7,16 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_model::{Room, Timestamp, metrics::Recall};
 
 use super::{Recovery, WITHHELD_RETRY, is_withheld, own_terms};
-use crate::{
-    base::{
-        metrics::Recall,
-        model::{Room, Timestamp},
+use crate::engine::rooms::{
+    history::{
+        link::DataResponse,
+        value_schedule::{Comparison, SWEEP_PATIENCE},
+        window::{Terms, Window},
     },
-    engine::rooms::{
-        history::{
-            link::DataResponse,
-            value_schedule::{Comparison, SWEEP_PATIENCE},
-            window::{Terms, Window},
-        },
-        service::{Context, shared::Shared},
-    },
+    service::{Context, shared::Shared},
 };
 
 impl Shared {

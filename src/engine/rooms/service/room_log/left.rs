@@ -6,22 +6,14 @@
 
 use std::{mem, time::Instant};
 
+use warren_model::{Room, Timestamp, batch::Origin, features, limits::ROOMS};
+
 use super::RoomLog;
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            batch::{Batch, Origin},
-            limits::ROOMS,
-        },
-    },
-    engine::rooms::{
-        history::{Entry, ledger::Ledger},
-        service::{
-            clocks::Clocks,
-            privacy::{Privacy, decode_envelope},
-        },
+use crate::engine::rooms::{
+    history::{Entry, ledger::Ledger},
+    service::{
+        clocks::Clocks,
+        privacy::{Privacy, decode_envelope},
     },
 };
 
@@ -113,7 +105,7 @@ impl RoomLog {
         for entry in entries {
             if let Some(envelope) = decode_envelope(&privacy.private_rooms, room, entry) {
                 let endings = envelope.header.endings.clone();
-                let batch = Batch::of_entry(envelope, entry, Origin::Earlier);
+                let batch = entry.batch(envelope, Origin::Earlier);
                 // The first message of a run may have waited for the end of the previous run.
                 self.push_goodbyes(room, &batch, &endings, clocks);
                 let is_new = true;

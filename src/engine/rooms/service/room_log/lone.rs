@@ -8,24 +8,18 @@
 
 use std::time::{Duration, Instant};
 
-use super::RoomLog;
-use crate::{
-    base::{
-        model::{
-            Data, MessageId, Room,
-            batch::{Batch, Origin, Standing},
-            cursor::author_of,
-            dating::Steady,
-        },
-        mutex::Mutex,
-    },
-    engine::rooms::{
-        history::{Entry, version::Version},
-        limits::CLOCK_FOLLOWED,
-        series::HEADER_BYTES,
-        service::clocks::Clocks,
-    },
+use warren_base::mutex::Mutex;
+use warren_model::{
+    Data, MessageId, Room, Version,
+    batch::{Batch, Origin, Standing},
+    cursor::author_of,
+    dating::Steady,
+    limits::CLOCK_FOLLOWED,
+    series::HEADER_BYTES,
 };
+
+use super::RoomLog;
+use crate::engine::rooms::{history::Entry, service::clocks::Clocks};
 
 /// Maximum bytes of the retained values that a node wrote while it was alone in a room, and may have to
 /// repeat. The states of 500 devices fit.

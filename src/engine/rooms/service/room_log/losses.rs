@@ -2,16 +2,15 @@
 
 use std::{ops::Range, time::Instant};
 
+use warren_model::Room;
+
 use super::RoomLog;
-use crate::{
-    base::model::Room,
-    engine::rooms::{
-        history::{
-            Entry,
-            record::{Extent, Write},
-        },
-        limits::ORDER_PATIENCE,
+use crate::engine::rooms::{
+    history::{
+        Entry,
+        record::{Extent, Write},
     },
+    limits::ORDER_PATIENCE,
 };
 
 impl RoomLog {

@@ -3,31 +3,28 @@
 
 use std::time::Duration;
 
+use warren_model::{
+    HistoryExtent, Keep, MessageId, Room, Timestamp,
+    batch::{Batch, Origin},
+    cursor::author_of,
+    dating::{Steady, age, millis},
+    envelope::Unverified,
+    features,
+    large::PayloadId,
+};
+
 use super::{LoggedRoom, OnFound, RoomLog, Step, store::Store};
-use crate::{
-    base::{
-        features,
-        model::{
-            HistoryExtent, Keep, MessageId, Room, Timestamp,
-            batch::{Batch, Origin},
-            cursor::author_of,
-            dating::{Steady, age, millis},
-            large::PayloadId,
+use crate::engine::{
+    api::{Answer, AnswerSender, Refusal, reply},
+    limits::HISTORY_YOUNG,
+    rooms::{
+        history::{
+            Entry, History,
+            ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
+            query::{Found, Query},
+            sieve::Shortcuts,
         },
-    },
-    engine::{
-        api::{Answer, AnswerSender, Refusal, reply},
-        limits::HISTORY_YOUNG,
-        rooms::{
-            envelope::Unverified,
-            history::{
-                Entry, History,
-                ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
-                query::{Found, Query},
-                sieve::Shortcuts,
-            },
-            service::{Rooms, clocks::Clocks},
-        },
+        service::{Rooms, clocks::Clocks},
     },
 };
 

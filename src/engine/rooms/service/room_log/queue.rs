@@ -4,27 +4,25 @@
 
 use std::time::Instant;
 
+use warren_base::faults::{Kind, faults};
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Room, Timestamp,
+    cursor::{Author, author_of},
+    dating::Steady,
+    envelope::Body,
+    features,
+    large::PayloadId,
+};
+
 use super::RoomLog;
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        model::{
-            Room, Timestamp,
-            cursor::{Author, SequenceNumber, author_of},
-            dating::Steady,
-            large::PayloadId,
-        },
+use crate::engine::rooms::{
+    history::{
+        archive::QueueSpace,
+        query::{Query, Want},
     },
-    engine::rooms::{
-        envelope::Body,
-        history::{
-            archive::QueueSpace,
-            query::{Query, Want},
-        },
-        limits,
-        service::clocks::Clocks,
-    },
+    limits,
+    service::clocks::Clocks,
 };
 
 /// The inputs of the latest clients that have queued messages in a room, the latest first.

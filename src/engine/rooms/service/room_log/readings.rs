@@ -2,20 +2,18 @@
 //! any other device in the roster, except keepers, member pages and ephemeral members.
 
 use libp2p::PeerId;
+use warren_base::faults::{Kind, faults};
+use warren_model::{
+    Role, Room,
+    batch::Batch,
+    cursor::author_of,
+    dating::{Steady, millis},
+    features,
+};
 
 use super::RoomLog;
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        limits::HISTORY_AGE,
-        model::{
-            Role, Room,
-            batch::Batch,
-            cursor::author_of,
-            dating::{Steady, millis},
-        },
-    },
+    base::limits::HISTORY_AGE,
     engine::{
         api::roster::Device,
         rooms::{

@@ -7,24 +7,18 @@
 use std::mem;
 
 use async_channel::Receiver;
+use warren_base::flat::FlatMap;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{Room, Timestamp, cursor::Author};
 
 use super::{RoomLog, store::PendingRestore};
-use crate::{
-    base::{
-        flat::FlatMap,
-        model::{
-            Room, Timestamp,
-            cursor::{Author, SequenceNumber},
-        },
+use crate::engine::rooms::{
+    history::{
+        Entry,
+        ledger::Ledger,
+        record::{Opened, Write},
     },
-    engine::rooms::{
-        history::{
-            Entry,
-            ledger::Ledger,
-            record::{Opened, Write},
-        },
-        service::{clocks::Clocks, membership::Membership},
-    },
+    service::{clocks::Clocks, membership::Membership},
 };
 
 impl RoomLog {

@@ -3,32 +3,30 @@
 
 use std::time::Instant;
 
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    Room, Timestamp,
+    cursor::{Mark, Position},
+    dating::{LONGEST, millis},
+    envelope::Body,
+    features,
+};
+
 use super::{LogEvent, RoomLog, lone::LoneValue, queue::Inputs};
-use crate::{
-    base::{
-        features,
-        model::{
-            Room, Timestamp,
-            cursor::{Mark, Position, SequenceNumber},
-            dating::{LONGEST, millis},
-        },
+use crate::engine::{
+    api::{
+        Start,
+        start_point::{Present, StartPoint},
     },
-    engine::{
-        api::{
-            Start,
-            start_point::{Present, StartPoint},
+    rooms::{
+        history::{
+            ledger::{Checkpoint, Ledger},
+            runs::End,
+            service::Ended,
         },
-        rooms::{
-            envelope::Body,
-            history::{
-                ledger::{Checkpoint, Ledger},
-                runs::End,
-                service::Ended,
-            },
-            limits::GOSSIP_SPREAD_TIME,
-            order::Order,
-            service::{clocks::Clocks, privacy::Privacy},
-        },
+        limits::GOSSIP_SPREAD_TIME,
+        order::Order,
+        service::{clocks::Clocks, privacy::Privacy},
     },
 };
 

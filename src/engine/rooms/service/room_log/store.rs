@@ -8,34 +8,34 @@ use std::{io, path::Path, time::Instant};
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    flat::{FlatMap, FlatSet},
+};
+use warren_gossip::internal::{Router, TopicId, message_id, spans::Spans};
+use warren_model::{
+    Mask, Room, Timestamp,
+    batch::{Appended, Origin},
+    cursor::author_of,
+    dating::Steady,
+    envelope::{self, Key},
+};
 
 use super::{LoggedRoom, OnFound, RoomLog};
 use crate::{
-    base::{
-        faults::{FaultList, Kind, faults},
-        flat::{FlatMap, FlatSet},
-        logs,
-        model::{
-            Room, Timestamp,
-            batch::{Appended, Origin},
-            cursor::author_of,
-            dating::Steady,
-            spans::Spans,
-        },
-    },
+    base::logs,
     engine::{
         api::{Answer, Refusal, reply},
         rooms::{
-            Settings, envelope,
+            Settings,
             history::{
-                Entry, History, Key,
+                Entry, History,
                 archive::{Archive, ArchiveEvent, Opener},
                 database::Database,
                 disk,
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
                 log::Storage,
-                mask::Mask,
                 query::Query,
                 record::{Import, Opened, StoredRoom, Write},
             },
@@ -48,7 +48,6 @@ use crate::{
             },
         },
     },
-    net::gossip::{Router, TopicId, message_id},
 };
 
 /// The state that only a node with a history on disk has.

@@ -1,27 +1,24 @@
 //! Keeps the record of each room's [`Undelivered`] messages up to date: it decides which of this node's
 //! messages wait for a receiver, and when they count as delivered.
 
+use warren_base::faults::{Kind, faults};
+use warren_model::{
+    Room, Timestamp,
+    cursor::author_of,
+    dating::{Steady, millis},
+};
+
 use super::{RoomLog, queue::Inputs};
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        model::{
-            Room, Timestamp,
-            cursor::author_of,
-            dating::{Steady, millis},
+use crate::engine::{
+    limits::HISTORY_YOUNG,
+    rooms::{
+        history::{
+            Entry,
+            ledger::{Ledger, undelivered::Undelivered},
+            receipt::Receipt,
+            service::Ended,
         },
-    },
-    engine::{
-        limits::HISTORY_YOUNG,
-        rooms::{
-            history::{
-                Entry,
-                ledger::{Ledger, undelivered::Undelivered},
-                receipt::Receipt,
-                service::Ended,
-            },
-            service::{clocks::Clocks, membership::Membership},
-        },
+        service::{clocks::Clocks, membership::Membership},
     },
 };
 

@@ -2,18 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::RoomLog;
-use crate::{
-    base::{
-        faults::{Kind, faults},
-        features,
-        model::{
-            Room,
-            dating::{Steady, millis},
-        },
-    },
-    engine::rooms::history::ledger::unreadable::Unreadable,
+use warren_base::faults::{Kind, faults};
+use warren_model::{
+    Room,
+    dating::{Steady, millis},
+    features,
 };
+
+use super::RoomLog;
+use crate::engine::rooms::history::ledger::unreadable::Unreadable;
 
 /// Minimum time for which an unreadable message is remembered. A neighbour repeats a retained one only in an
 /// exchange, and those of an idle room are hours apart.

@@ -2,15 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::{LogEvent, RoomLog};
-use crate::{
-    base::model::{
-        Room,
-        batch::Batch,
-        space::{BrokerStorage, Space},
-    },
-    engine::rooms::history::{Early, Entry, log::Storage, record::Write},
+use warren_model::{
+    Room,
+    batch::Batch,
+    space::{BrokerStorage, Space},
 };
+
+use super::{LogEvent, RoomLog};
+use crate::engine::rooms::history::{Early, Entry, log::Storage, record::Write};
 
 /// While the memory of the process is full, retained values that the disk has get a quarter of their usual
 /// memory.

@@ -5,26 +5,25 @@
 use std::time::{Duration, Instant};
 
 use libp2p::Multiaddr;
+use warren_gossip::internal::spans::SequenceNumber;
+use warren_model::{
+    MessageId, Room,
+    batch::{Batch, Origin},
+    cursor::author_of,
+    dating::Dating,
+    envelope::{Body, marks},
+};
 
 use super::Sending;
-use crate::{
-    base::model::{
-        MessageId, Room,
-        batch::{Batch, Origin},
-        cursor::{SequenceNumber, author_of},
-        dating::Dating,
-    },
-    engine::{
-        api::{Answer, Event, Refusal},
-        rooms::{
-            envelope::{Body, marks},
-            limits,
-            members::Announcer,
-            service::{
-                Context,
-                publisher::{OwnRun, SealedMessage, SendError, identify_room},
-                shared::Shared,
-            },
+use crate::engine::{
+    api::{Answer, Event, Refusal},
+    rooms::{
+        limits,
+        members::Announcer,
+        service::{
+            Context,
+            publisher::{OwnRun, SealedMessage, SendError, identify_room},
+            shared::Shared,
         },
     },
 };
@@ -237,7 +236,7 @@ impl Sending {
         publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
     }
 
-    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer accepts it now. Returns whether
+    /// Publishes a [mark](warren_model::envelope::marks), if a peer accepts it now. Returns whether
     /// the mark was sent.
     pub(crate) fn publish_mark(
         &mut self,

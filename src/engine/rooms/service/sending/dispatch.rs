@@ -5,22 +5,21 @@
 //! A message gets its envelope only when it is about to be sent.
 
 use async_channel::Sender;
+use warren_gossip::internal::{Router, message_id};
+use warren_model::{
+    Content, Room, Timestamp,
+    batch::{Batch, Origin},
+    cursor::author_of,
+    edited_text,
+    envelope::links::{Change, Draft},
+};
 
 use super::Sending;
 use crate::{
-    base::{
-        logs,
-        model::{
-            Content, Room, Timestamp,
-            batch::{Batch, Origin},
-            cursor::author_of,
-            links::edited_text,
-        },
-    },
+    base::logs,
     engine::{
         api::{Answer, Event, EventBus, OutboxMessage, OutboxState, Refusal, reply},
         rooms::{
-            envelope::links::{Change, Draft},
             history::Entry,
             outbox::{Destination, RoomQueue, Sent, Unsent},
             private::{Access, Source},
@@ -32,7 +31,6 @@ use crate::{
             },
         },
     },
-    net::gossip::{Router, message_id},
 };
 
 /// Number of questions without a receipt after which the user is notified, which is about 9 s after the

@@ -10,19 +10,17 @@
 //! waits for a neighbour that can accept it.
 
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, message_id, spans::Span};
+use warren_model::{Room, Timestamp, cursor::author_of};
 
 use super::{Sending, dispatch::finish_message};
-use crate::{
-    base::model::{Room, Timestamp, cursor::author_of, spans::Span},
-    engine::{
-        api::{EventBus, OutboxState},
-        rooms::{
-            history::{exchange::Ended, numbers, receipt::Receipt, sweep::Sweep},
-            outbox::{Outbox, Sent, limits},
-            service::shared::Shared,
-        },
+use crate::engine::{
+    api::{EventBus, OutboxState},
+    rooms::{
+        history::{exchange::Ended, numbers, receipt::Receipt, sweep::Sweep},
+        outbox::{Outbox, Sent, limits},
+        service::shared::Shared,
     },
-    net::gossip::{Router, message_id},
 };
 
 /// How many times the interval between questions doubles while no receipt arrives. It reaches five minutes.

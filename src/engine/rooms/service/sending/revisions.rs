@@ -2,29 +2,27 @@
 //! For any other message, this node publishes a correction, which carries the replacement.
 
 use async_channel::Sender;
+use warren_model::{
+    Content, DELETION_TEXT, EDIT_TEXT, MessageRef, Room,
+    batch::Batch,
+    envelope::{
+        Body,
+        links::{Change, Draft},
+    },
+    limits::EDITS,
+};
 
 use super::{Sending, dispatch::finish_message};
-use crate::{
-    base::model::{
-        Content, Room,
-        batch::Batch,
-        links::{DELETION_TEXT, EDIT_TEXT, MessageRef},
+use crate::engine::{
+    api::{
+        Answer, Event, OutboxState, Refusal, SendMode, reply,
+        revising::{FoundMessage, ReviseAction, ReviseRequest},
     },
-    engine::{
-        api::{
-            Answer, Event, OutboxState, Refusal, SendMode, reply,
-            revising::{FoundMessage, ReviseAction, ReviseRequest},
-        },
-        rooms::{
-            envelope::{
-                Body,
-                links::{Change, Draft},
-            },
-            limits,
-            outbox::Unsent,
-            private::Source,
-            service::{Context, lookup::look_up, shared::Shared},
-        },
+    rooms::{
+        limits,
+        outbox::Unsent,
+        private::Source,
+        service::{Context, lookup::look_up, shared::Shared},
     },
 };
 
@@ -133,8 +131,8 @@ impl Sending {
                 limits::EDIT_BYTES,
                 text.len()
             ),
-            Some(_) if message.revision() >= limits::EDITS => {
-                format!("it was edited {} times; delete it and send a new one", limits::EDITS)
+            Some(_) if message.revision() >= EDITS => {
+                format!("it was edited {} times; delete it and send a new one", EDITS)
             }
             _ => {
                 return Ok(Change { message: found.message(), envelope: read.trust(), text });

@@ -11,28 +11,26 @@
 
 use async_channel::{Receiver, TryRecvError};
 use libp2p::identity::Keypair;
+use warren_gossip::internal::{message_id, spans::SequenceNumber};
+use warren_model::{
+    Content, Data, Room, Timestamp, Version,
+    batch::Origin,
+    cursor::{Author, Mark},
+    envelope::Body,
+    large::Large,
+    limits::TEXT_BYTES,
+    provenance::Provenance,
+    series::BATCH,
+};
 
 use super::{NO_CLIENT, Sending};
-use crate::{
-    base::model::{
-        Content, Data, Room, Timestamp,
-        batch::Origin,
-        cursor::{Author, Mark, SequenceNumber},
-        large::Large,
-        limits::TEXT_BYTES,
+use crate::engine::{
+    api::{Answer, Refusal},
+    rooms::{
+        history::ledger::link_progress::Moment,
+        limits,
+        service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
     },
-    engine::{
-        api::{Answer, Refusal},
-        rooms::{
-            envelope::Body,
-            history::{ledger::link_progress::Moment, version::Version},
-            limits,
-            provenance::Provenance,
-            series::BATCH,
-            service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
-        },
-    },
-    net::gossip::message_id,
 };
 
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.

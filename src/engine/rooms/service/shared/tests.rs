@@ -9,29 +9,22 @@ use std::{
 
 use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
 use prost::encoding::{bytes, encode_varint};
+use warren_gossip::internal::{Router, spans::SequenceNumber};
+use warren_model::{
+    Content, MessageId, Room, Timestamp,
+    batch::{Appended, Batch, Origin},
+    envelope::{self, Body, Envelope},
+    metrics::Metrics,
+};
+use warren_net::internal::protocols::{Streams, streams::Behaviour};
 
 use super::Shared;
-use crate::{
-    base::{
-        metrics::Metrics,
-        model::{
-            Content, MessageId, Room, Timestamp,
-            batch::{Appended, Batch, Origin},
-            cursor::SequenceNumber,
-        },
-    },
-    engine::{
-        api::{Answer, Event, EventBus, Item, Refusal, SendMode, Start, Stats},
-        limits::CONTROL_EVENT_BYTES,
-        rooms::{
-            Settings,
-            envelope::{self, Body, Envelope},
-            service::{Context, Rooms, membership::MemberEvent, room_log::LogEvent},
-        },
-    },
-    net::{
-        gossip::Router,
-        protocols::{Streams, streams::Behaviour},
+use crate::engine::{
+    api::{Answer, Event, EventBus, Item, Refusal, SendMode, Start, Stats},
+    limits::CONTROL_EVENT_BYTES,
+    rooms::{
+        Settings,
+        service::{Context, Rooms, membership::MemberEvent, room_log::LogEvent},
     },
 };
 
@@ -107,10 +100,13 @@ fn the_log_holds_a_message_until_the_one_before_it_has_come() {
 #[test]
 #[cfg(feature = "history")]
 fn beside_a_disk_the_runs_of_new_identities_take_their_memory_from_the_cache() {
+    use warren_base::hash::sha256;
+    use warren_model::envelope::Key;
+
     use crate::{
-        base::{files::TestDir, hash::sha256},
+        base::files::TestDir,
         engine::rooms::history::{
-            Entry, Key,
+            Entry,
             limits::{CACHE_BYTES, RUN_BYTES, RUNS},
         },
     };

@@ -3,11 +3,13 @@
 //! mosquitto takes nearly any text as a topic, so a slip in a `deny` line silently denies nothing. This parser
 //! refuses the lines that cannot work as they were meant.
 
-use super::{AclLine, MqttUser, is_one_name};
-use crate::base::{
-    model::{Pattern, is_invisible, roster_name::are_alike, spelling::is_quote},
+use warren_base::{
+    spelling::{is_invisible, is_quote},
     text_input::{entries, without_comment},
 };
+use warren_model::{Pattern, roster_name::are_alike};
+
+use super::{AclLine, MqttUser, is_one_name};
 
 const SYNTAX: &str =
     "it is not 'user NAME', nor 'topic' or 'pattern' with [read|write|readwrite|deny] and a topic filter";

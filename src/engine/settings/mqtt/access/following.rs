@@ -1,12 +1,11 @@
 //! Passes the users and the ACL to the running server even if their files have errors, so that no error keeps a
 //! deleted user or topic in force. A file that cannot be read permits nothing.
 
+use warren_base::text_input::{self, entries};
+
 use super::{AclLine, MqttAccess, MqttFiles, MqttUser, acl, parse_users};
 use crate::{
-    base::{
-        files::{self, os_text},
-        text_input::{self, entries},
-    },
+    base::files::{self, os_text},
     engine::settings::limits,
 };
 

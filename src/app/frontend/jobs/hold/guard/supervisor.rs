@@ -15,6 +15,8 @@ use rustix::{
     io::Errno,
     process::{self, Pid, Signal, WaitOptions, WaitStatus},
 };
+use warren_base::on_thread;
+use warren_model::clocks::Stopwatch;
 
 use crate::{
     app::frontend::{
@@ -24,7 +26,6 @@ use crate::{
         },
         json::{self, Object, Reading},
     },
-    base::{clocks::Stopwatch, on_thread},
     engine::settings::jobs::STOP_TIME,
 };
 

@@ -1,12 +1,11 @@
 //! Tells the user what a search waits for, or why it has failed.
 
+use warren_model::label;
+
 use super::{Device, Goal, Pool, State, lacks_runner, profile_of};
-use crate::{
-    base::model::label,
-    engine::api::{
-        Reason,
-        boards::{Announced, Candidate, Exclusion, Presence},
-    },
+use crate::engine::api::{
+    Reason,
+    boards::{Announced, Candidate, Exclusion, Presence},
 };
 
 /// Maximum number of devices that a message lists.

@@ -1,10 +1,9 @@
 //! Size and age.
 
+use warren_base::store::Disk;
+
 use super::*;
-use crate::{
-    base::store::Disk,
-    engine::rooms::history::ledger::{Counts, Ledger},
-};
+use crate::engine::rooms::history::ledger::{Counts, Ledger};
 
 fn has_text(dir: &TestDir, text: &str) -> bool {
     contents(dir).iter().any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text))

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
+use warren_base::store::Disk;
+
 use super::*;
-use crate::base::store::Disk;
 
 /// A file system that is mounted until the test is over.
 pub(super) struct TestDisk(pub(super) TestDir);

@@ -2,8 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use warren_base::testing::effort;
+
 use super::*;
-use crate::{engine::rooms::history::disk, tests::effort};
+use crate::engine::rooms::history::disk;
 
 const SIZE: usize = 16_000;
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
+use warren_model::Mask;
+
 use super::*;
-use crate::engine::rooms::history::mask::Mask;
 
 const VALUES: u32 = 3000;
 

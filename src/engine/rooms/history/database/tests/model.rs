@@ -1,16 +1,14 @@
 //! Seeded queries, against a list of all entries and against the log in memory.
 
 use fastrand::Rng;
+use warren_base::testing::effort;
+use warren_model::Keep;
 
 use super::*;
-use crate::{
-    base::model::Keep,
-    engine::rooms::history::{
-        History,
-        limits::{QUERY_ENTRIES, QUERY_RUNS, RUNS},
-        runs::End,
-    },
-    tests::effort,
+use crate::engine::rooms::history::{
+    History,
+    limits::{QUERY_ENTRIES, QUERY_RUNS, RUNS},
+    runs::End,
 };
 
 /// The stamps cross `i64::MAX`.

@@ -116,7 +116,7 @@ fn by_author(mut entries: Vec<Entry>) -> Vec<(u64, Timestamp)> {
 
 #[test]
 fn exactly_the_lost_messages_are_wanted_and_they_return_in_their_authors_order() {
-    for seed in 0..crate::tests::effort(12, 300) {
+    for seed in 0..warren_base::testing::effort(12, 300) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let dir = TestDir::new();
         let (entries, writes) = drawn_log(&mut rng, [1, 2, 5, 40][seed as usize % 4], 150);

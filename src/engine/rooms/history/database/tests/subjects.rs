@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use warren_model::words::Words;
+
 use super::{super::subjects::BLOCK_MESSAGES, *};
-use crate::{
-    base::model::words::Words,
-    engine::rooms::history::{
-        query::AFTER_ALL,
-        sieve::{Codec, Wanted},
-    },
+use crate::engine::rooms::history::{
+    query::AFTER_ALL,
+    sieve::{Codec, Wanted},
 };
 
 /// Three complete blocks, and a part of the fourth.

@@ -1,7 +1,8 @@
 //! Later versions of a stored message.
 
+use warren_model::DELETED;
+
 use super::{disks::TestDisk, *};
-use crate::base::model::links::DELETED;
 
 #[test]
 fn only_the_author_replaces_a_message() {

@@ -1,15 +1,13 @@
 //! Recovery codes: wrong links, replaced codes, and rooms as 0.4 has left them.
 
 use prost::Message as _;
+use warren_model::derivation::signer;
 
 use super::{
     forger::{INTRUDER, Sent, intruder, key_of},
     *,
 };
-use crate::engine::rooms::private::{
-    keys::{CodeKeys, signer},
-    notice::State,
-};
+use crate::engine::rooms::private::{keys::CodeKeys, notice::State};
 
 /// The founder's notice as 0.4 writes it: without the lineage, and sealed to `code`.
 fn old_notice(family: &Family, code: &[u8]) -> Vec<u8> {

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
+use warren_model::{derivation::KeyBytes, invitation::terms::Terms, recovery_code::RecoveryCode};
+use warren_net::internal::protocols::streams::Behaviour;
+
 use super::{
     forger::{Forger, Sent},
     *,
 };
-use crate::{
-    base::model::{invitation::terms::Terms, recovery_code::RecoveryCode},
-    engine::rooms::private::{
-        boxes::BoxContent,
-        epoch::Epoch,
-        keys::{KeyBytes, PartyKeys},
-        notice::{Notice, State},
-        stored,
-    },
-    net::protocols::streams::Behaviour,
+use crate::engine::rooms::private::{
+    boxes::BoxContent,
+    epoch::Epoch,
+    keys::PartyKeys,
+    notice::{Notice, State},
+    stored,
 };
 
 const STEP: Duration = Duration::from_secs(1);

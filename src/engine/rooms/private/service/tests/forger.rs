@@ -4,10 +4,11 @@ use prost::{
     Message as _,
     encoding::{decode_varint, encode_varint},
 };
+use warren_model::derivation::{KeyBytes, signer};
 
 use super::*;
 use crate::engine::rooms::private::{
-    keys::{KeyBytes, PartyKeys, public, random, signer},
+    keys::{PartyKeys, public, random},
     notice::{Draft, Notice, State},
 };
 

@@ -3,23 +3,22 @@
 
 use data_encoding::HEXLOWER;
 use prost::Message as _;
+use warren_base::testing::effort;
+use warren_model::derivation::Derivation;
 
 use super::{
     family::{node, unseal},
     forger::{Forger, Forgery, INTRUDER, Part, Sent, intruder},
     *,
 };
-use crate::{
-    engine::rooms::{
-        private::{
-            boxes::BoxContent,
-            keys::{Derivation, PartyKeys},
-            notice::{Notice, State},
-            stored,
-        },
-        tests::seeds,
+use crate::engine::rooms::{
+    private::{
+        boxes::BoxContent,
+        keys::PartyKeys,
+        notice::{Notice, State},
+        stored,
     },
-    tests::effort,
+    tests::seeds,
 };
 
 /// The nodes beside those of [`family`]. The last three have not reached the room yet.
@@ -90,7 +89,7 @@ impl Scene {
     /// One seed in three has no recovery, one has a recovery, and one has a recovery with a new code.
     fn new(seed: u64) -> Self {
         fastrand::seed(seed);
-        crate::tests::seed_random(seed);
+        warren_base::testing::seed_random(seed);
         let mut family = family();
         family.invite(PI, Role::Owner, None);
         family.settle();
@@ -249,7 +248,7 @@ impl<'a> Trial<'a> {
 
     fn vector(&self, name: &str, secret: &Secret) -> String {
         let (own, steps) = (secret_of(&self.node.own.key), self.steps.join(","));
-        let file = HEXLOWER.encode(&crate::base::identity::encode(&self.node.own.key).expect("a key"));
+        let file = HEXLOWER.encode(&warren_model::identity::encode(&self.node.own.key).expect("a key"));
         format!(
             r#"{{"name":"{name}","identity":"{own}","file":"{file}","secret":"{secret}","steps":[{steps}]}}"#
         ) + "\n"

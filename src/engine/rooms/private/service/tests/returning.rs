@@ -1,7 +1,8 @@
 //! A member was away during a removal, and the removed member is the first to answer it.
 
+use warren_net::internal::connections::table::PendingPeer;
+
 use super::*;
-use crate::net::connections::table::PendingPeer;
 
 const MOMENT: Duration = Duration::from_millis(1);
 

@@ -6,8 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use warren_base::testing::effort;
+
 use super::*;
-use crate::{engine::rooms::tests::seeds, tests::effort};
+use crate::engine::rooms::tests::seeds;
 
 /// It has the recovery code, and nobody removes it.
 const TRUSTEE: usize = 3;

@@ -1,10 +1,9 @@
 //! The terms of invitations among several owners.
 
+use warren_model::{Invitation, invitation::terms::Terms, limits::INVITATION_AGE};
+
 use super::*;
-use crate::{
-    base::model::{Invitation, invitation::terms::Terms, limits::INVITATION_AGE},
-    engine::rooms::private::ClockReading,
-};
+use crate::engine::rooms::private::ClockReading;
 
 fn invite(family: &mut Family, terms: Terms) -> Secret {
     let time = family.time(LAPTOP);
