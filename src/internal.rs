@@ -25,9 +25,9 @@ pub mod frontend {
 }
 
 pub mod history {
-    pub use crate::engine::rooms::history::{
+    pub use warren_history::{
+        Hello,
         disk::{MAGIC as FILE_MAGIC, encode as encode_file},
-        sync::Hello,
     };
     pub use warren_model::Pass;
 }
@@ -56,7 +56,6 @@ pub mod limits {
                 CANDIDATE_DIALS, CANDIDATES, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
             },
             rooms::{
-                history::limits::HISTORY_EXCHANGES,
                 limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
                 private::limits::PRIVATE_MEMBERS,
             },
@@ -65,6 +64,7 @@ pub mod limits {
         },
     };
     pub use warren_gossip::internal::limits::{DEAD_LINK, GOSSIP_HEARTBEAT, MESH, SEEN_TIME};
+    pub use warren_history::limits::HISTORY_EXCHANGES;
     pub use warren_model::limits::{
         ENVELOPE_BYTES, INVITATION_AGE, MEMBERS, ROOM_NAME_BYTES, ROOMS, TEXT_BYTES,
     };

@@ -8,10 +8,10 @@ mod system;
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
-pub use crate::engine::rooms::history::fuzzing::{exchange as history_exchange, file as history_file};
 pub use crate::engine::transfers::fuzzing::{archive, file};
 pub use crate::engine::tunnels::session::fuzzing::tunnel;
 use warren_gossip::internal as gossip;
+pub use warren_history::fuzzing::{exchange as history_exchange, file as history_file};
 use warren_model::large;
 use warren_net::internal::connections::upkeep;
 
@@ -88,10 +88,10 @@ pub const PEERS: Target = Target(&[
 /// The contents of signed envelopes, the comparison of histories, and the rosters of private rooms.
 pub const ROOMS: Target = Target(&[
     (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
-    (rooms::history::fuzzing::stream, rooms::history::fuzzing::samples),
+    (warren_history::fuzzing::stream, warren_history::fuzzing::samples),
     (rooms::private::fuzzing::theft, rooms::private::fuzzing::thefts),
     (rooms::private::fuzzing::word, rooms::private::fuzzing::words),
-    (rooms::history::fuzzing::numbered::part, rooms::history::fuzzing::numbered::parts),
+    (warren_history::fuzzing::numbered::part, warren_history::fuzzing::numbered::parts),
 ]);
 
 /// Command lines, configuration files and the values in them.
@@ -119,7 +119,7 @@ pub const STATE: Target = Target(&[
     #[cfg(feature = "mainline")]
     (net::discovery::mainline::fuzzing::saved, net::discovery::mainline::fuzzing::files),
     #[cfg(feature = "history")]
-    (rooms::history::database::fuzzing::damaged, rooms::history::database::fuzzing::samples),
+    (warren_history::fuzzing::database::damaged, warren_history::fuzzing::database::samples),
 ]);
 
 /// Lines of a chat, of the control socket, and of `pub` and `sub`. Also what the proxy reads.

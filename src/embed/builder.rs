@@ -11,6 +11,7 @@ use std::{
 
 use libp2p::identity::{KeyType, Keypair};
 use warren_base::{errands, on_thread};
+use warren_history::limits::HISTORY_BYTES_MOST;
 use warren_model::{DiskKeep, Keep, features, identity};
 use warren_net::internal::transport::TransportSet;
 
@@ -331,10 +332,10 @@ impl Builder {
     /// Returns the limits of the history in memory.
     fn history_limits(&self) -> Result<Keep> {
         let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(setting_error) };
-        if bytes as u64 > limits::HISTORY_BYTES_MOST {
+        if bytes as u64 > HISTORY_BYTES_MOST {
             return Err(Error::invalid(format!(
                 "a history of {bytes} bytes is too long; at most {} bytes fit",
-                limits::HISTORY_BYTES_MOST
+                HISTORY_BYTES_MOST
             )));
         }
         Ok(Keep { age: age.max(HISTORY_AGE_LEAST), bytes })

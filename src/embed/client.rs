@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use smol::future::Boxed;
+use warren_history::Walk;
 use warren_model::{
     Content, Room,
     cursor::Cursor,
@@ -14,7 +15,6 @@ use warren_model::{
 
 use crate::engine::api::{
     Answer, Command, EventReader, Handle, Refusal, SendMode, Start, internal::Retained, typed::Joined,
-    walk::Walk,
 };
 
 /// The future answer to a command. The command is not sent until the future is first polled.

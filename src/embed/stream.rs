@@ -19,12 +19,13 @@ use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 use warren_base::{delay::Delay, mutex::Mutex};
+use warren_model::grantee::Grantee;
 
 use super::{Error, ErrorKind, Result, Room, Warren};
 use crate::engine::{
     api::{Call, Calls, Failure, OpenChannel, Reason, Refusal, internal::StreamService},
     limits::GRANTS,
-    settings::{Grantee, Service},
+    settings::Service,
     tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
 };
 

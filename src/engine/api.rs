@@ -50,7 +50,6 @@ pub(crate) mod transfers;
 mod tunnels;
 pub(crate) mod typed;
 mod unpacking;
-pub(crate) mod walk;
 
 use std::{
     net::SocketAddr,

@@ -11,7 +11,9 @@ use warren_model::{
     Nick, PeerName,
     dating::Steady,
     features,
+    grantee::Grantee,
     limits::NICK_BYTES,
+    naming::{Naming, Validity},
     relation::{Relation, With},
 };
 use warren_net::internal::{
@@ -26,10 +28,9 @@ use crate::{
         api::Refusal,
         limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
         settings::{
-            Grantee, Kept,
+            Kept,
             contacts::{self, Contact, ContactList, Grant, Permission},
             expiry::{Expiry, Reading},
-            naming::{Naming, Validity},
         },
     },
 };

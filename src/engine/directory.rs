@@ -32,7 +32,7 @@ use libp2p::PeerId;
 
 use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::seen::{Seen, SeenPeer};
-use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features};
+use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features, naming::Naming};
 
 use crate::engine::{
     api::{
@@ -40,7 +40,7 @@ use crate::engine::{
         roster::{Device, LeafState, Roster},
     },
     rooms::Rooms,
-    settings::{contacts::ContactList, naming::Naming},
+    settings::contacts::ContactList,
 };
 
 /// A temporary view of everything that a node knows about the names of peers.

@@ -67,9 +67,6 @@ pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 /// half of them are read.
 pub(crate) const FEED_BYTES: usize = 128 * 1024;
 
-/// Maximum value of `--keep-bytes`, which is the size of the remembered messages of all rooms.
-pub(crate) const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
-
 /// A recovered message that is younger than this counts as merely late, and is shown like any other. This
 /// covers the time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
 pub(crate) const HISTORY_YOUNG: Duration = Duration::from_secs(120);

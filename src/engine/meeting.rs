@@ -39,14 +39,13 @@ pub(crate) use self::{
     schedule::{MeetingTarget, PunchRequest, Want},
 };
 use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::room_members::RoomMembers;
 use warren_model::{Room, limits::RELATIONS, relation::Relation};
 pub(crate) use warren_net::internal::discovery::mainline::Event;
 use warren_net::internal::{
     discovery::mainline::{Mainline, Slot},
     nat::hole_punch::udp::Nat,
 };
-
-use crate::engine::room_members::RoomMembers;
 
 /// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);

@@ -60,7 +60,7 @@ use futures::{FutureExt, StreamExt};
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 use warren_base::{accounts::Account, faults::FaultList, optional::Optional, task};
-use warren_model::{Nick, PeerName, Room, features, metrics::Metrics};
+use warren_model::{Nick, PeerName, Room, features, metrics::Metrics, room_members::RoomMembers};
 use warren_net::internal::{
     nat::Traversal,
     protocols::{Streams, streams},
@@ -100,7 +100,6 @@ use crate::{
         meeting::Meeting,
         paths::{self, Paths},
         peering::Connections,
-        room_members::RoomMembers,
         settings::Config,
         tunnels::{Tunnels, forwards::Forwards},
     },

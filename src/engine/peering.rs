@@ -29,7 +29,10 @@ use smol::future;
 
 pub(crate) use self::settings::Settings;
 use warren_base::rate_limit::Bucket;
-use warren_model::{Room, features};
+use warren_model::{
+    Room, features,
+    room_members::{HISTORY_PROTOCOL, RoomEvent, RoomMembers},
+};
 use warren_net::internal::{
     connections::{
         address_book::{Book, Source, store::Store},
@@ -53,10 +56,7 @@ use self::{
     candidates::{Candidates, ConnectionView},
     expected::{ExpectedBecause, ExpectedPeers},
 };
-use crate::{
-    base::logs,
-    engine::room_members::{HISTORY_PROTOCOL, RoomEvent, RoomMembers},
-};
+use crate::base::logs;
 
 /// The connection manager's access to the swarm.
 pub(crate) trait Network {

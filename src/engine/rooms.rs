@@ -12,7 +12,6 @@ pub(crate) mod clock;
 pub(crate) mod endings;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-pub(crate) mod history;
 pub(crate) mod known_names;
 pub(crate) mod limits;
 pub(crate) mod members;
@@ -29,7 +28,6 @@ mod settings;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub(crate) use self::service::{Context, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::{link_progress::LinkProgress, unreadable::Summary as MissingMessages},
     service::{
         Arrival, Intent, Outcome, Progress,
         bridge::{Bridge, BridgedMessage, FarEnd, Read},

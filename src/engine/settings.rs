@@ -12,7 +12,6 @@ pub(crate) mod error;
 pub(crate) mod expiry;
 pub(crate) mod file_rule;
 pub(crate) mod forwards;
-pub(crate) mod grantee;
 pub(crate) mod jobs;
 pub(crate) mod keep;
 pub(crate) mod lan_service;
@@ -21,7 +20,6 @@ mod mail;
 pub(crate) mod mainline;
 pub(crate) mod mqtt;
 pub(crate) mod name_notes;
-pub(crate) mod naming;
 pub(crate) mod rooms;
 pub(crate) mod service;
 pub(crate) mod sites;
@@ -38,7 +36,6 @@ pub(crate) use self::{
     addresses::dialable,
     error::{AddressError, ConfigError},
     file_rule::FileRule,
-    grantee::Grantee,
     mail::MailConfig,
     mqtt::{MqttConfig, MqttUser},
     service::{ControlSocket, control_dirs},

@@ -5,7 +5,7 @@
 
 use libp2p::PeerId;
 use warren_base::store;
-use warren_model::{features, leaf::HUB, spelling};
+use warren_model::{features, grantee::rule_parts, leaf::HUB, spelling};
 
 use super::identity_source;
 use crate::{
@@ -18,7 +18,6 @@ use crate::{
             Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
             contacts::{self, ContactList},
             file_rule,
-            grantee::rule_parts,
         },
     },
 };

@@ -5,7 +5,10 @@ mod permissions;
 
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
-use warren_model::features;
+use warren_model::{
+    features,
+    grantee::{Grantee, rule_parts},
+};
 
 use super::{file, names};
 use crate::{
@@ -14,8 +17,8 @@ use crate::{
     engine::{
         backup::places::OptionFiles,
         settings::{
-            Config, ConfigError, ConfigSource, Grantee, MqttFiles, OptionChanges, Service,
-            contacts::ContactList, grantee::rule_parts, source::Options,
+            Config, ConfigError, ConfigSource, MqttFiles, OptionChanges, Service, contacts::ContactList,
+            source::Options,
         },
     },
 };

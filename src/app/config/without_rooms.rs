@@ -2,12 +2,12 @@
 //!
 //! An error would lock out an owner who changes the build through the node. So the node reports a fault.
 
-use warren_model::features;
-
-use crate::{
-    app::cli::NodeOptions,
-    engine::settings::{Grantee, grantee::rule_parts},
+use warren_model::{
+    features,
+    grantee::{Grantee, rule_parts},
 };
+
+use crate::app::cli::NodeOptions;
 
 /// Removes the options that this build lacks. Returns the text of the fault, if anything is without effect.
 pub(super) fn leave_out(options: &mut NodeOptions) -> Option<String> {

@@ -5,12 +5,14 @@
 
 use std::path::{Path, PathBuf};
 
+use warren_model::grantee::Grantee;
+
 use super::json::Object;
 use crate::{
     base::logs,
     engine::{
         backup::{CONFIGURATION, Contents},
-        settings::{Grantee, contacts::Grant},
+        settings::contacts::Grant,
     },
 };
 

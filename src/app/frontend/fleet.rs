@@ -61,7 +61,9 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 /// `--operator` alone gives no access to files. The operator also has to be a contact, or to have its
 /// permission from `warren allow`.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
-    use crate::engine::settings::{Grantee, contacts::Permission};
+    use warren_model::grantee::Grantee;
+
+    use crate::engine::settings::contacts::Permission;
 
     let Ok(holders) = handle.permissions().await else { return false };
     let operator = Permission::Operator.to_string();

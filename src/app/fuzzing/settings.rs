@@ -5,8 +5,8 @@
 
 use warren_base::base64;
 use warren_model::{
-    Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor, redaction::hide_secrets,
-    spelling, words::Words,
+    Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor, grantee::Grantee,
+    redaction::hide_secrets, spelling, words::Words,
 };
 use warren_net::internal::{
     fuzzing::{round_trip, texts, value, with_file},
@@ -23,7 +23,7 @@ use crate::{
     base::files::os_text,
     engine::{
         api::search::Bookmark,
-        settings::{Grantee, Port, Service, contacts::Permission, sites::web_hosts},
+        settings::{Port, Service, contacts::Permission, sites::web_hosts},
     },
 };
 

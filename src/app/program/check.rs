@@ -15,6 +15,7 @@ use std::{
 
 use rustix::{fs::Access, io::Errno};
 use warren_base::{errands, store};
+use warren_history::check_keep;
 use warren_model::{
     Timestamp, features,
     identity::{self, IdentityError},
@@ -29,7 +30,6 @@ use crate::{
         standard_streams::print_error,
     },
     engine::{
-        rooms::history::database,
         settings::{Config, ControlSocket, IdentitySource, Kept},
         state_dir,
     },
@@ -159,7 +159,7 @@ impl Findings {
         let now = Timestamp::from_wall(SystemTime::now());
         let keep = config.disk;
         let owned = dir.clone();
-        match errands::within(DISK_SILENCE, move || database::check_keep(&owned, keep, now)) {
+        match errands::within(DISK_SILENCE, move || check_keep(&owned, keep, now)) {
             Some(Some(warning)) => print_error(&warning),
             Some(None) => {}
             None => print_error(&format!(

@@ -13,11 +13,12 @@ use std::{
 };
 
 use rustix::fs::OFlags;
+use warren_history::locked;
 
 use super::{
     archive::{Entry, Head, changed, name_of, open_in},
     exceptions::{Exceptions, Reason},
-    locked, os_text,
+    os_text,
     traits::{FileMetadata, Kind},
     walk::{Walk, reason_of},
 };

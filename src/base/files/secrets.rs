@@ -9,7 +9,9 @@ use std::{
     path::Path,
 };
 
-use super::{locked, os_text};
+use warren_history::locked;
+
+use super::os_text;
 
 /// The beginning of the state file `clock`, which every node writes at startup. It identifies a state
 /// directory.

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use warren_model::Nick;
+use warren_model::{Nick, grantee::Grantee, naming::Naming};
 
-use crate::engine::settings::{Grantee, contacts::Permission, naming::Naming};
+use crate::engine::settings::contacts::Permission;
 
 /// A command about contacts or permissions. Each string is the name of a contact or a device, a peer ID, or
 /// `room NAME`. The answer is [`Answer::Holders`](super::Answer::Holders).

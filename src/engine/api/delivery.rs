@@ -5,6 +5,7 @@
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
+use warren_history::MessageInfo;
 use warren_model::{
     Message, Room, Timestamp,
     batch::{Appended, Batch, Crossing, Origin},
@@ -16,7 +17,6 @@ use super::{
     Audience, Event, WholeEnvelope,
     filter::{Coverage, SubjectFilter},
     queue::Queue,
-    start_point::MessageInfo,
     unpacking::event_of,
 };
 

@@ -25,6 +25,7 @@ use std::{ops::Range, sync::Arc};
 
 use libp2p::PeerId;
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{MessageInfo, Walk};
 use warren_model::{
     Pattern, Room, Timestamp,
     batch::{Appended, Batch, Origin},
@@ -39,10 +40,9 @@ use super::{
     delivery::{Delivery, MessageEvent},
     filter::{Coverage, Rejected, SubjectFilter},
     queue::Queue,
-    start_point::{MessageInfo, StartPoint},
+    start_point::StartPoint,
     superseded::Overtaking,
     unpacking::event_of,
-    walk::Walk,
 };
 
 /// The `count` of a gap whose size is unknown.

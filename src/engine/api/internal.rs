@@ -8,7 +8,8 @@ use std::{sync::Arc, time::Duration};
 use async_channel::Receiver;
 use futures::channel::oneshot;
 use libp2p::PeerId;
-use warren_model::{Message, Room};
+use warren_history::Walk;
+use warren_model::{Message, Room, grantee::Grantee, naming::Naming};
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
@@ -20,9 +21,8 @@ use super::{
     reply,
     search::Search,
     tunnels::{Calls, Failure, OpenChannel, Reason},
-    walk::Walk,
 };
-use crate::engine::settings::{Grantee, Service, naming::Naming};
+use crate::engine::settings::Service;
 
 /// A request with the sender for its result. A variant without a comment is described at the method of
 /// [`Handle`] with the same name.

@@ -10,11 +10,11 @@
 //! steady clock. Its start is the wall-clock time from which it wants messages, which lies before the
 //! beginning if the reader has asked for earlier messages.
 
-use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::MessageInfo;
 use warren_model::{
     Timestamp,
-    batch::{Batch, Origin},
-    cursor::{Author, Beginning, Cursor, Mark, Position, Skipped, author_of},
+    batch::Origin,
+    cursor::{Beginning, Cursor, Mark, Position, Skipped},
     dating::{Dating, Steady},
     limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
 };
@@ -58,19 +58,6 @@ pub(crate) struct Present {
     pub(crate) time: Timestamp,
     /// This node's steady clock.
     pub(crate) steady: Steady,
-}
-
-/// The facts about a message that decide whether it is meant for a reader.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MessageInfo {
-    /// The position just after the message.
-    pub(crate) end: Position,
-    /// The message's time as it is shown to users, in milliseconds since 1970.
-    pub(crate) shown_ms: u64,
-    /// The latest time at which the message can have been written, by this node's steady clock.
-    pub(crate) written: Dating,
-    /// The message's offset and how the message reached this node, or `None` if it is not in the log.
-    pub(crate) offset: Option<(u64, Origin)>,
 }
 
 impl StartPoint {
@@ -294,39 +281,6 @@ impl StartPoint {
     /// Converts a time of this node's wall clock to its steady clock.
     fn steady_at(&self, time: Timestamp) -> Steady {
         self.present.steady - (self.present.time.ms().cast_signed() - time.ms().cast_signed())
-    }
-}
-
-impl MessageInfo {
-    /// Describes the last message of a batch.
-    pub(crate) fn of(batch: &Batch, offset: Option<u64>) -> Self {
-        let end = Position::new(author_of(&batch.author), batch.time, batch.place.after(batch.messages));
-        let offset = offset.map(|offset| (offset, batch.origin));
-        MessageInfo { end, shown_ms: batch.time.shown_ms(batch.lead), written: batch.written, offset }
-    }
-
-    /// Returns this message redated to `at`, the latest time at which it can have been written.
-    pub(crate) fn redated_to(self, at: Steady) -> Self {
-        let shown_ms = self.shown_ms.saturating_add_signed(at - self.written.at);
-        MessageInfo { shown_ms, written: Dating { at, ..self.written }, ..self }
-    }
-
-    /// Describes the first message of a batch's run.
-    pub(crate) fn first_of(batch: &Batch) -> Self {
-        let shown_ms = batch.time.shown_ms(batch.lead).saturating_sub(batch.run_age.cast_unsigned());
-        let written = Dating { at: batch.began(), ..batch.written };
-        MessageInfo { shown_ms, ..MessageInfo::first(author_of(&batch.author), batch.place.run, written) }
-    }
-
-    /// Describes the first message of a run of which no batch is at hand.
-    pub(crate) fn first(author: Author, run: u64, written: Dating) -> Self {
-        let time = Timestamp::from_bits(run);
-        MessageInfo {
-            end: Position::new(author, time, SequenceNumber { run, number: 1 }),
-            shown_ms: time.ms(),
-            written,
-            offset: None,
-        }
     }
 }
 

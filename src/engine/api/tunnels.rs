@@ -8,10 +8,10 @@ use async_channel::Sender;
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
 use warren_base::mutex::Mutex;
-use warren_model::{Nick, PeerName};
+use warren_model::{Nick, PeerName, grantee::Grantee};
 
 use super::{Refusal, duplex::Duplex};
-use crate::engine::settings::{ForwardEnds, ForwardRule, Grantee, Port, Service};
+use crate::engine::settings::{ForwardEnds, ForwardRule, Port, Service};
 
 /// How the user of a local client has reached this machine.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,12 +4,10 @@
 use std::path::Path;
 
 use warren_base::store;
+use warren_model::removed::{COPY_FILE, FILE, FILE_BYTES, RemovedDevices};
 
 use super::{Result, shown, stage::Stage};
-use crate::{
-    base::logs,
-    engine::removed::{COPY_FILE, FILE, FILE_BYTES, RemovedDevices},
-};
+use crate::base::logs;
 
 /// Writes the staged list and its copy. `dir` is the state directory.
 pub(super) fn prepare(stage: &Stage, dir: &Path) -> Result<()> {

@@ -21,7 +21,7 @@ use rustix::{
     io::Errno,
 };
 use warren_base::{store, text_input};
-use warren_model::identity::RESTORE_STAGE;
+use warren_model::{identity::RESTORE_STAGE, removed};
 
 use super::{
     Result, cannot,
@@ -29,10 +29,7 @@ use super::{
     names, shown,
     taking::each_entry,
 };
-use crate::{
-    base::files::{self, archive::open_in, durable, traits::Kind},
-    engine::removed,
-};
+use crate::base::files::{self, archive::open_in, durable, traits::Kind};
 
 /// Maximum number of entries of one directory that a restore moves, holding their names in memory. A history
 /// of version 0.3 has many files.

@@ -19,6 +19,7 @@ use std::{
 use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 use warren_base::store;
+use warren_history::is_sound;
 use warren_model::{Timestamp, features, identity};
 
 use super::{
@@ -35,7 +36,6 @@ use crate::{
     },
     engine::{
         blobs,
-        rooms::history::database,
         settings::{Kept, name_notes::SERVICE_STATE_DIRS},
     },
 };
@@ -353,7 +353,7 @@ impl BackupJob<'_> {
             }
             None => true,
         };
-        let is_sound = || database::is_sound(path);
+        let is_sound = || is_sound(path);
         // A restart of the log can make one check fail, so the check is repeated.
         if database_file.metadata.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);

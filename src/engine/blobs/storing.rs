@@ -19,6 +19,7 @@ use warren_base::{
     store::Retry,
 };
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_history::limits::HISTORY_SAVE;
 use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId, metrics::PayloadLoss};
 
 use super::{
@@ -30,7 +31,6 @@ use super::{
 use crate::engine::{
     api::{Answer, LargePayload, Pieces, Refusal, reply},
     limits::PAYLOAD_PIECE_BYTES,
-    rooms::history::limits::HISTORY_SAVE,
 };
 
 /// How long a large payload is kept while the message that refers to it has not been delivered. It is longer

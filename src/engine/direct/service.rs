@@ -27,6 +27,7 @@ use warren_model::{
     PeerName,
     envelope::{self, Body, Envelope},
     limits::TEXT_BYTES,
+    removed,
 };
 use warren_net::internal::{
     protocols::{Caller, Protocol, StreamEvent, Streams},
@@ -47,7 +48,6 @@ use crate::{
         directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
         peering::Connections,
-        removed,
         rooms::Rooms,
         settings::MailConfig,
     },

@@ -1,7 +1,7 @@
 //! Resolves the name in `warren remove NAME`, which without a room means a device wherever this node knows it.
 
 use libp2p::PeerId;
-use warren_model::{MuteError, Nick, PeerName, PeerNameError, Role};
+use warren_model::{MuteError, Nick, PeerName, PeerNameError, Role, grantee::Grantee};
 
 use super::{Directory, PeerSet, people};
 use crate::engine::{
@@ -9,7 +9,7 @@ use crate::engine::{
         Refusal,
         roster::{LeafState, Roster},
     },
-    settings::{Grantee, contacts::ContactList},
+    settings::contacts::ContactList,
 };
 
 impl Directory<'_> {

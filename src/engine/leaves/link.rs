@@ -14,6 +14,7 @@ use std::{
 };
 
 use async_channel::Sender;
+use warren_history::Summary as MissingMessages;
 use warren_model::{
     Subject,
     cursor::Mark,
@@ -35,7 +36,7 @@ use crate::{
     base::logs,
     engine::{
         api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, MissingMessages, Progress, Read},
+        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read},
     },
 };
 

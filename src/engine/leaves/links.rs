@@ -21,6 +21,7 @@ use warren_base::{
     flat::{FlatMap, FlatSet},
     rate_limit::{self, Bucket, Rate},
 };
+use warren_history::{LinkProgress, cost_of_private_value};
 use warren_model::{
     Room, Subject,
     cursor::{Mark, author_of},
@@ -40,10 +41,7 @@ use crate::{
     base::logs,
     engine::{
         api::{Answer, LargePayload, Refusal},
-        rooms::{
-            Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read,
-            history::log::capacity::cost_of_private_value,
-        },
+        rooms::{Arrival, Bridge, FarEnd, Outcome, Read},
     },
 };
 
@@ -117,7 +115,7 @@ struct LogEnd {
     is_leaf: bool,
     /// The offset up to which the log could be sent.
     offset: u64,
-    missing: crate::engine::rooms::MissingMessages,
+    missing: warren_history::Summary,
 }
 
 /// A commit that records some links, each given by its peer and its number.

@@ -5,9 +5,10 @@
 //! frame is followed by the [`Piece`]s of its large payloads.
 
 use libp2p::StreamProtocol;
+use warren_history::Summary as MissingMessages;
 use warren_model::{cursor::Mark, provenance::Epoch};
 
-use crate::engine::rooms::{BridgedMessage, MissingMessages};
+use crate::engine::rooms::BridgedMessage;
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 

@@ -11,7 +11,7 @@ use std::{
 
 use libp2p::PeerId;
 use warren_base::accounts::Account;
-use warren_model::{Nick, PeerName, PeerNameError, Room, features};
+use warren_model::{Nick, PeerName, PeerNameError, Room, features, grantee::Grantee};
 
 use super::{
     Node,
@@ -29,7 +29,7 @@ use crate::engine::{
         reply, reply_when_stored,
     },
     paths::Paths,
-    settings::{ForwardRule, Grantee},
+    settings::ForwardRule,
     tunnels::{Tunnels, forwards::Forwards},
 };
 

@@ -3,14 +3,15 @@
 use std::time::SystemTime;
 
 use libp2p::PeerId;
-use warren_model::{PeerName, Room, Timestamp, features};
+use warren_model::{
+    PeerName, Room, Timestamp, features, grantee::Grantee, naming::Naming, removed::RemovedDevices,
+    room_members::RoomMembers,
+};
 
 use crate::engine::{
     api::{Holder, Refusal},
     contacts::Paired,
-    removed::RemovedDevices,
-    room_members::RoomMembers,
-    settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
+    settings::{Config, FileRule, contacts::ContactList},
 };
 
 /// Resolves the names of members and leaves for the contacts, and enforces the permissions for files. The

@@ -23,7 +23,9 @@ use warren_model::{
         ntp::{MARKER_FILES, Ntp},
     },
     features::{EXEC, HAS_TUNNELS, LEAVES, PAIRING, ROOMS, TRANSFERS},
+    grantee::Grantee,
     leaf,
+    naming::Naming,
 };
 use warren_net::internal::connections::address_book::Book;
 
@@ -44,10 +46,9 @@ use crate::{
         limits,
         peering::Connections,
         settings::{
-            Config, FileRule, Grantee, Kept, Service, TunnelConfig,
+            Config, FileRule, Kept, Service, TunnelConfig,
             contacts::{self, ContactList, Grant, Permission},
             expiry::{Expiry, Reading},
-            naming::Naming,
         },
         tunnels::{Tunnels, lan},
     },

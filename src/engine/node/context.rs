@@ -1,6 +1,6 @@
 //! Lends the rooms and the rest of the node to the subsystems that stand above both.
 
-use warren_model::features;
+use warren_model::{features, room_members::RoomMembers};
 
 use super::{
     contact_hooks::{ContactHooks, NoRooms},
@@ -8,7 +8,6 @@ use super::{
     parts::Parts,
     rooms::RoomServices,
 };
-use crate::engine::room_members::RoomMembers;
 
 /// The [`Parts`] together with the rooms, borrowed for one event.
 pub(super) struct Context<'a> {

@@ -12,7 +12,7 @@ use warren_base::{
     optional::Optional,
     timeout::{io_timeout, timeout},
 };
-use warren_model::{Room, features, label};
+use warren_model::{Room, features, grantee::Grantee, label, room_members::RoomMembers};
 use warren_net::internal::{
     limits::STREAM_PATIENCE,
     protocols::{Protocol, StreamEvent, Streams, frame},
@@ -26,8 +26,7 @@ use crate::engine::{
         reply,
     },
     limits::GRANTS,
-    room_members::RoomMembers,
-    settings::{Grantee, contacts::Permission},
+    settings::contacts::Permission,
 };
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/permissions/1.0.0");

@@ -13,7 +13,7 @@ use libp2p::{
 };
 use smol::future;
 use warren_base::timeout::io_timeout;
-use warren_model::{Room, metrics::Metrics};
+use warren_model::{Room, metrics::Metrics, room_members::RoomMembers};
 use warren_net::internal::{
     connections::address_book::Book,
     discovery::{
@@ -34,7 +34,6 @@ use crate::{
     engine::{
         peering::{Connections, limits::ROOM_NEIGHBOURS},
         rendezvous::Rendezvous,
-        room_members::RoomMembers,
         settings::Config,
     },
 };

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libp2p::Multiaddr;
 use warren_base::faults::{ActiveFault, FaultList, Kind, faults};
-use warren_model::{Nick, features};
+use warren_model::{Nick, features, room_members::RoomMembers};
 use warren_net::internal::{
     named_hosts::{HostState, NamedHost},
     scope,
@@ -21,7 +21,6 @@ use crate::engine::{
     },
     contacts::Paired,
     meeting::Meeting,
-    room_members::RoomMembers,
 };
 
 /// The subsystems and facts from which a diagnosis is made.

@@ -2,7 +2,7 @@
 //! lists of permissions that peers send.
 
 use prost::Message;
-use warren_model::limits;
+use warren_model::{limits, removed::RemovedDevices};
 use warren_net::internal::fuzzing::{round_trip, texts, with_file};
 
 use super::{
@@ -12,7 +12,6 @@ use super::{
 };
 use crate::engine::{
     api::devices::Granted,
-    removed::RemovedDevices,
     settings::{Kept, contacts::ContactList},
 };
 

@@ -19,6 +19,7 @@ use warren_model::{
     Room,
     limits::RELATIONS,
     relation::{Relation, With},
+    room_members::RoomMembers,
 };
 use warren_net::internal::{
     address::{Endpoint, quic_multiaddr},
@@ -41,7 +42,6 @@ use crate::{
         meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
         pairing::Pairing,
         peering::Connections,
-        room_members::RoomMembers,
         settings::{Config, DEFAULT_ROOM},
     },
 };

@@ -2,7 +2,7 @@
 
 use libp2p::{Multiaddr, PeerId, Swarm};
 use warren_base::optional::Optional;
-use warren_model::features;
+use warren_model::{features, grantee::Grantee};
 use warren_net::internal::{nat::Traversal, scope};
 
 use super::{
@@ -20,7 +20,7 @@ use crate::engine::{
     api::Refusal,
     meeting::Meeting,
     peering::Connections,
-    settings::{self, Config, Grantee},
+    settings::{self, Config},
     tunnels::Tunnels,
 };
 

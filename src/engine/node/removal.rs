@@ -7,19 +7,16 @@ use std::{sync::Arc, time::SystemTime};
 
 use libp2p::PeerId;
 use warren_base::optional::Optional;
-use warren_model::{PeerName, Room, Timestamp, features};
+use warren_model::{PeerName, Room, Timestamp, features, removed::REMOVED_DEVICES};
 
 use super::{
     Node,
     client::{Client, Origin},
     contact_hooks::ContactHooks,
 };
-use crate::engine::{
-    api::{
-        Answer, HAS_REMOVAL, Refusal, after_writes, reply,
-        roster::{Removal, RemoveOptions},
-    },
-    removed::REMOVED_DEVICES,
+use crate::engine::api::{
+    Answer, HAS_REMOVAL, Refusal, after_writes, reply,
+    roster::{Removal, RemoveOptions},
 };
 
 impl Node {

@@ -40,7 +40,7 @@ pub(super) use self::{
 };
 use warren_base::{accounts::Account, memory, optional::Optional};
 use warren_gossip::internal as gossip;
-use warren_model::{Nick, features};
+use warren_model::{Nick, features, room_members::RoomMembers};
 use warren_net::internal::protocols::Streams;
 
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
@@ -50,7 +50,6 @@ use crate::engine::{
     direct::Mail,
     directory::{self, Directory, Seen},
     pulse::Pulse,
-    room_members::RoomMembers,
     rooms::{Context, Rooms},
     settings::Config,
     transfers::Transfers,

@@ -4,15 +4,14 @@
 //! the command takes all of them away, or closes all connections of the peer.
 
 use libp2p::PeerId;
-use warren_model::{Room, features};
+use warren_model::{Room, features, grantee::Grantee, naming::Naming};
 
 use super::Node;
 use crate::engine::{
     api::{Command, ContactCommand, HAS_REMOVAL, Refusal, Session},
     settings::{
-        Grantee, Service,
+        Service,
         contacts::{ContactList, Grant, Permission},
-        naming::Naming,
     },
 };
 

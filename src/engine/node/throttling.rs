@@ -15,7 +15,7 @@ use warren_base::{
     faults::{FaultList, Kind, faults},
     optional::Optional,
 };
-use warren_model::features;
+use warren_model::{features, grantee::Grantee};
 use warren_net::internal::{
     connections::{table::ConnectionTable, throttled::THROTTLING_LAPSE},
     protocols::Streams,
@@ -24,7 +24,7 @@ use warren_net::internal::{
 };
 
 use super::Node;
-use crate::engine::{api::route::explain_quota, settings::Grantee};
+use crate::engine::api::route::explain_quota;
 
 /// Whether this build reports throttling. The smallest build can neither relay nor show its status.
 pub(super) const IS_BUILT: bool = features::CONTROL.is_built || features::RELAY_SERVER.is_built;

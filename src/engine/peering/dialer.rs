@@ -12,7 +12,7 @@ use libp2p::{
     },
 };
 use warren_base::flat::FlatSet;
-use warren_model::{Room, features};
+use warren_model::{Room, features, room_members::RoomMembers};
 use warren_net::internal::{
     connections::{
         address_book::Source,
@@ -26,7 +26,7 @@ use warren_net::internal::{
 use super::{
     Connections, Dial, Network, View, expected::ExpectedBecause, limits::STRAINED_DIALS, peer_of_addrs,
 };
-use crate::{base::logs, engine::room_members::RoomMembers};
+use crate::base::logs;
 
 impl Connections {
     /// Dials an address that a frontend named.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::flat::FlatSet;
+use warren_model::room_members::RoomMembers;
 use warren_net::internal::connections::{
     limits::CONNECTIONS_HIGH,
     pruning::{self, Link, PeerValue},
@@ -17,7 +18,7 @@ use warren_net::internal::connections::{
 };
 
 use super::{Connections, Network, has_surplus, limits};
-use crate::{base::logs, engine::room_members::RoomMembers};
+use crate::base::logs;
 
 /// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a
 /// direct message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue
@@ -143,7 +144,7 @@ impl Connections {
     /// this node has sent and shown so far: if they have not changed since the last check, it has been quiet.
     ///
     /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers
-    /// recover them by comparing their histories ([`crate::engine::rooms::history`]). For a peer without that
+    /// recover them by comparing their histories ([`warren_history`]). For a peer without that
     /// protocol, which is another program, both connections are kept until no message was sent or received
     /// for a while.
     ///

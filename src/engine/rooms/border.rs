@@ -1,16 +1,15 @@
 //! Answers the questions of the subsystems below the rooms.
 
 use libp2p::PeerId;
-use warren_model::{Nick, Room, features, relation::Relation};
+use warren_model::{
+    Nick, Room, features,
+    grantee::Grantee,
+    naming::{Naming, Validity},
+    relation::Relation,
+    room_members::RoomMembers,
+};
 
 use super::{Rooms, members::Members};
-use crate::engine::{
-    room_members::RoomMembers,
-    settings::{
-        Grantee,
-        naming::{Naming, Validity},
-    },
-};
 
 impl RoomMembers for Rooms {
     fn joined(&self) -> &[Room] {

@@ -24,6 +24,7 @@ use warren_base::{
     store::StateFile,
 };
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::Run;
 use warren_model::{
     Room, Timestamp,
     batch::Batch,
@@ -31,8 +32,6 @@ use warren_model::{
     features,
     invitation::secret::RoomId,
 };
-
-use super::history::runs::Run;
 
 /// Number of earlier runs in a room that a message's `Header::endings` lists, at about 16 bytes each.
 const ENDINGS_PER_ROOM: usize = 8;

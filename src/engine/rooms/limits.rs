@@ -28,18 +28,6 @@ pub(crate) const AUTHOR_RATE_MOST: u64 = 1000;
 const _: () =
     assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
 
-/// Maximum bytes of messages that one exchange carries in each direction. If more remain, another exchange
-/// follows at once.
-pub(crate) const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
-
-/// Interval between the history exchanges that one peer may begin, once its burst is spent.
-pub(crate) const HISTORY_PACE: Duration = Duration::from_secs(2);
-
-/// Time within which a message has spread by gossip, and each neighbour has sent or announced it. An exchange
-/// in a busy room nearly always fetches a message that is still spreading. If each such message led to
-/// exchanges with all other neighbours, the exchanges would never end.
-pub(crate) const GOSSIP_SPREAD_TIME: Duration = Duration::from_secs(3);
-
 const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
 
 // A peer that reads just fast enough not to count as stalled reads a whole envelope in `PUBLISH_HEARTBEATS`.
@@ -112,10 +100,6 @@ const _: () = assert!(EVENT_BYTES > 16 * ENVELOPE_BYTES);
 const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
-
-/// How long gossip may fill a hole before neighbours are asked, and how often waiting messages are checked.
-/// Messages that take different paths overtake each other by less.
-pub(crate) const ORDER_TICK: Duration = Duration::from_millis(100);
 
 /// How long the first messages of a run wait for further answers, in case earlier messages exist.
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);

@@ -47,6 +47,10 @@ use self::{
 pub(crate) use self::{round::Neighbours, stretches::NewsAnswer};
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::spans::Spans;
+use warren_history::{
+    End, Ledger, MessageInfo, Progress,
+    limits::{HISTORY_PACE, ORDER_TICK, RUNS},
+};
 use warren_model::{
     Timestamp,
     batch::{Appended, Batch, Origin},
@@ -56,11 +60,8 @@ use warren_model::{
     limits::MEMBERS,
 };
 
-use super::{
-    history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
-    limits,
-};
-use crate::engine::api::{overtaking::HeldMessages, start_point::MessageInfo};
+use super::limits;
+use crate::engine::api::overtaking::HeldMessages;
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
 /// been silent longest is evicted.
@@ -68,7 +69,7 @@ const ORDER_AUTHORS: usize = MEMBERS;
 
 /// Minimum time between two rounds. After a burst, neighbours allow one exchange in each
 /// [`limits::HISTORY_PACE`].
-const ORDER_PACE: Duration = limits::HISTORY_PACE;
+const ORDER_PACE: Duration = HISTORY_PACE;
 
 /// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these
 /// returns, the messages that it wrote meanwhile count as a gap.
@@ -173,7 +174,7 @@ impl Order {
         self.held_bytes = self.held_bytes + bytes_after - bytes_before;
         self.is_offer_due |= bytes_before + bytes_after > 0;
         if bytes_after > 0 {
-            self.next_check.get_or_insert(now + limits::ORDER_TICK);
+            self.next_check.get_or_insert(now + ORDER_TICK);
         }
     }
 
@@ -365,7 +366,7 @@ impl Order {
                 self.round = Some(round);
             }
         }
-        let tick = if neighbours.peers.is_empty() { ORDER_PACE } else { limits::ORDER_TICK };
+        let tick = if neighbours.peers.is_empty() { ORDER_PACE } else { ORDER_TICK };
         self.next_check = (self.held_bytes > 0).then_some(now + tick);
         if self.round.is_some() || neighbours.peers.is_empty() || now < self.next_round {
             return None;

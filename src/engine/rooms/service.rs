@@ -56,6 +56,9 @@ pub(crate) use self::privacy::entry::Intent;
 pub(crate) use self::sending::{Arrival, Outcome, Progress};
 use warren_base::optional::{Optional, run_if};
 use warren_gossip::internal::{self as gossip, Router};
+use warren_history::{
+    DataRequest, Ended, ExchangeResult, Exchanges, Need, Unreadable, limits::HISTORY_PER_TURN,
+};
 use warren_model::{
     Nick, Room,
     features::{HISTORY, LEAVES, OUTBOX},
@@ -77,28 +80,10 @@ use self::{
     shared::Shared,
     stray_edits::StrayEdits,
 };
-use super::{
-    Settings,
-    clock::PersistentClock,
-    history::{
-        Exchanges,
-        exchange::Ended,
-        ledger::unreadable::Unreadable,
-        limits::HISTORY_PER_TURN,
-        link::{DataRequest, Need},
-        service::ExchangeResult,
-    },
-    limits,
-    order::Order,
-    private::Incoming,
-    replay::Echoes,
-};
+use super::{Settings, clock::PersistentClock, limits, order::Order, private::Incoming, replay::Echoes};
 use crate::{
     base::logs,
-    engine::{
-        api::{Departure, EventBus, Stats},
-        room_members::RoomEvent,
-    },
+    engine::api::{Departure, EventBus, Stats},
 };
 
 /// All rooms that a node is in, and what it publishes there.

@@ -19,12 +19,14 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::{base64, spelling};
 use warren_model::{
     Nick, PeerName,
+    grantee::Grantee,
     limits::{NICK_BYTES, PEER_ID_CHARS},
     names::look_of,
+    naming::Naming,
     redaction::excerpt,
 };
 
-use super::{Grantee, Port, expiry::Expiry, naming::Naming, subnet::Subnet};
+use super::{Port, expiry::Expiry, subnet::Subnet};
 use crate::{base::logs, engine::limits};
 
 const HEADER: &str = "warren contacts 1\n";

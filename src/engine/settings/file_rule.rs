@@ -1,9 +1,13 @@
 //! Parses the rules that say which peers may send files to this node, up to what size, and into which
 //! directory.
 
-use warren_model::{features, spelling};
+use warren_model::{
+    features,
+    grantee::{Grantee, rule_parts},
+    spelling,
+};
 
-use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use super::{ConfigError, at_most};
 use crate::{base::files::expanded, engine::limits::FILE_BYTES};
 
 /// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each file that a peer offers is

@@ -4,13 +4,11 @@
 use std::time::Duration;
 
 use warren_base::memory::machine::Machine;
+use warren_history::limits::{HISTORY_BYTES, HISTORY_BYTES_MOST};
 use warren_model::{Keep, spelling};
 
 use super::{ConfigError, limits};
-use crate::{
-    base::{files, limits::HISTORY_AGE},
-    engine::limits::HISTORY_BYTES_MOST,
-};
+use crate::base::{files, limits::HISTORY_AGE};
 
 /// The default of `--keep-bytes` is `memory / HISTORY_MEMORY_DIVISOR`: 32 MB on a machine with 1 GB. A router
 /// with 128 MB gets the minimum, 4 MB.
@@ -46,7 +44,7 @@ fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
     // The shifts round down to whole MiB.
     let share = (total.min(limit) / HISTORY_MEMORY_DIVISOR) >> 20 << 20;
-    share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
+    share.clamp(HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 
 #[cfg(test)]

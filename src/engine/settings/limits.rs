@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use crate::engine::limits::HISTORY_YOUNG;
 
-/// The default of `--keep-bytes` on a small machine: about 11,000 messages in all rooms together.
-pub(crate) const HISTORY_BYTES: usize = 4 * 1024 * 1024;
-
 /// How long messages are kept even with `--keep off`. It covers the time to notice a dead connection and to
 /// find another path, so that the messages lost with that connection can still be recovered.
 pub(crate) const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;

@@ -3,11 +3,14 @@
 use std::{fmt, net::SocketAddr, str::FromStr};
 
 use libp2p::PeerId;
-use warren_model::{Nick, features, spelling};
+use warren_model::{
+    Nick, features,
+    grantee::{Grantee, rule_parts},
+    spelling,
+};
 
 use super::{
-    ConfigError, Grantee, at_most,
-    grantee::rule_parts,
+    ConfigError, at_most,
     lan_service::{LanService, host_name},
     subnet::Subnet,
 };

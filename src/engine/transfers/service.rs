@@ -25,7 +25,7 @@ use warren_base::{
     on_thread,
     rate_limit::{self, Bucket, Rate},
 };
-use warren_model::features;
+use warren_model::{features, grantee::Grantee};
 use warren_net::internal::{
     CircuitLimit,
     connections::table::ConnectionTable,
@@ -58,7 +58,7 @@ use crate::{
         directory::Directory,
         limits::FILE_BYTES,
         rooms::Rooms,
-        settings::{FileRule, Grantee},
+        settings::FileRule,
     },
 };
 

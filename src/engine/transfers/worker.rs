@@ -393,7 +393,7 @@ enum Source {
 impl Source {
     fn open(record: &mut Record) -> io::Result<Self> {
         if !needs_packing(record) {
-            return files::open(files::locked::check(&record.source())?).map(Source::File);
+            return files::open(warren_history::locked::check(&record.source())?).map(Source::File);
         }
         Ok(Source::Folder(Box::new(listing::open(record)?)))
     }

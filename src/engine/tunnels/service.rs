@@ -21,7 +21,13 @@ use libp2p::{PeerId, Stream};
 use smol::future::or;
 use socket2::{SockAddr, Socket};
 use warren_base::{flat::FlatSet, timeout::io_timeout};
-use warren_model::features;
+use warren_model::{
+    features,
+    grantee::Grantee,
+    naming::{Naming, Validity},
+    removed,
+    room_members::RoomMembers,
+};
 use warren_net::internal::{
     limits::STREAM_PATIENCE,
     protocols::{Caller, Protocol, StreamEvent, Streams},
@@ -42,12 +48,7 @@ use super::{
 use crate::engine::{
     api::{Answer, Call, Calls, Failure, Login, OpenChannel, Reason, Refusal, Stage, duplex::Duplex},
     limits::TUNNEL_PLACES,
-    removed,
-    room_members::RoomMembers,
-    settings::{
-        ForwardRule, Grantee, Service, TunnelConfig,
-        naming::{Naming, Validity},
-    },
+    settings::{ForwardRule, Service, TunnelConfig},
 };
 
 /// Maximum number of streams on which peers without a permission are sent a refusal at the same time. Further

@@ -16,6 +16,7 @@ use warren_base::optional::run_if;
 use warren_model::{
     PeerName,
     features::{EXEC, REQUESTS},
+    naming::Naming,
 };
 use warren_net::internal::transport::readiness::PolledSocket;
 
@@ -29,7 +30,7 @@ use crate::{
         api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         proxy,
-        settings::{Audience, Port, Service, lan_service::LanService, naming::Naming},
+        settings::{Audience, Port, Service, lan_service::LanService},
     },
 };
 

@@ -5,13 +5,10 @@
 
 use libp2p::PeerId;
 use tinyjson::JsonValue;
-use warren_model::{PeerName, features};
+use warren_model::{PeerName, features, grantee::Grantee};
 
 use super::{CtlError, connect};
-use crate::{
-    app::frontend::json::{Object, Reading},
-    engine::settings::Grantee,
-};
+use crate::app::frontend::json::{Object, Reading};
 
 /// Looks up a contact in this user's state directory by name or peer ID, without asking a node.
 pub(super) fn stored(name: &PeerName) -> Option<PeerId> {

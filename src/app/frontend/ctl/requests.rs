@@ -27,6 +27,7 @@ use rustix::{
 };
 use smol::future::{block_on, or};
 use warren_base::on_thread;
+use warren_model::grantee::Grantee;
 
 use super::{
     CtlError, connect,
@@ -44,12 +45,7 @@ use crate::{
         },
     },
     base::{signals::Signals, spawn::Spawn, standard_streams::print_error},
-    engine::{
-        limits::DELIVERY_LOOK,
-        requests,
-        settings::{Grantee, Service},
-        tunnels::limits::TUNNEL_CHANNELS,
-    },
+    engine::{limits::DELIVERY_LOOK, requests, settings::Service, tunnels::limits::TUNNEL_CHANNELS},
 };
 
 /// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a

@@ -10,7 +10,7 @@ use tinyjson::JsonValue;
 use warren_base::{base64, limits::COMMAND_WORD_BYTES};
 use warren_model::{
     Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject, cursor::Cursor,
-    features, redaction::excerpt, roster_name::RosterName, spelling,
+    features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
 };
 
 use super::{
@@ -23,7 +23,7 @@ use crate::{
     engine::{
         api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
         rooms::limits::BATCH_MESSAGES,
-        settings::{AddressError, Grantee, Port, Service},
+        settings::{AddressError, Port, Service},
     },
 };
 

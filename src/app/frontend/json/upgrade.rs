@@ -3,7 +3,7 @@
 //! commands for a fleet of nodes use upgrades.
 
 use tinyjson::JsonValue;
-use warren_model::PeerName;
+use warren_model::{PeerName, grantee::Grantee, naming::Naming};
 
 use super::{
     BadLine, Fields, Reading,
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::engine::{
     limits,
-    settings::{Grantee, Port, Service, naming::Naming},
+    settings::{Port, Service},
 };
 
 /// An upgrade request, such as `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.

@@ -9,6 +9,7 @@ mod shedding;
 
 use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
+use warren_history::{cost_of_private_value, cost_of_value, limits::EVICTION_DIVISOR};
 use warren_model::{
     Subject,
     large::reference_in,
@@ -24,13 +25,7 @@ use super::{
     publication::Publication,
     subscriptions::{RETAIN_AS_PUBLISHED, Subscription},
 };
-use crate::{
-    app::frontend::limits,
-    engine::rooms::history::{
-        limits::EVICTION_DIVISOR,
-        log::capacity::{cost_of_private_value, cost_of_value},
-    },
-};
+use crate::app::frontend::limits;
 
 /// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
 const MAX_REPLAY_COMPARISONS: usize = 256;

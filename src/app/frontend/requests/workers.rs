@@ -19,6 +19,7 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use socket2::Socket;
 use warren_base::{mutex::Mutex, timeout::timeout};
+use warren_model::{grantee::Grantee, naming::Naming};
 use warren_net::internal::transport::readiness::PolledSocket;
 
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
         boards::failures::Failures,
         requests::{WORKER_START, framed::Framed},
-        settings::{Grantee, Service, naming::Naming},
+        settings::Service,
         tunnels::limits::TUNNEL_CHANNELS,
     },
 };

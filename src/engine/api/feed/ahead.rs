@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use warren_history::MessageInfo;
 use warren_model::{
     Room, Timestamp,
     batch::{Batch, Origin},
@@ -15,7 +16,6 @@ use crate::engine::api::{
     delivery::Delivery,
     overtaking::{HeldMessages, Readable, Standpoint},
     queue::Queue,
-    start_point::MessageInfo,
     unpacking::event_of,
 };
 

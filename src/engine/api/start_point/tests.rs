@@ -1,4 +1,5 @@
 use super::*;
+use warren_gossip::internal::spans::SequenceNumber;
 
 const NOON: i64 = 1_800_000_000_000;
 const HOUR: i64 = 3_600_000;

@@ -10,7 +10,11 @@ use std::time::Instant;
 
 use libp2p::{PeerId, StreamProtocol};
 use warren_base::{faults::FaultList, store::StateFile};
-use warren_model::{Timestamp, features};
+use warren_model::{
+    Timestamp, features,
+    removed::{self, RemovedDevices},
+    room_members::RoomMembers,
+};
 use warren_net::internal::protocols::streams::Restriction;
 
 use super::{Contacts, Context, combine_permissions};
@@ -19,8 +23,6 @@ use crate::{
     engine::{
         api::HAS_REMOVAL,
         node::old_peers::is_for_connecting,
-        removed::{self, RemovedDevices},
-        room_members::RoomMembers,
         settings::{Config, Kept},
     },
 };

@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, Swarm};
-use warren_model::{Room, metrics::Metrics};
+use warren_model::{Room, metrics::Metrics, room_members::RoomMembers};
 use warren_net::internal::{
     connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks,
 };
 
 use super::behaviour::Behaviour;
-use crate::engine::{peering::Connections, room_members::RoomMembers, settings::Config};
+use crate::engine::{peering::Connections, settings::Config};
 
 pub(super) struct Dht;
 

@@ -5,12 +5,13 @@
 use std::{net::IpAddr, time::Instant};
 
 use libp2p::{Swarm, identity::Keypair};
+use warren_model::room_members::RoomMembers;
 use warren_net::internal::{nat::Traversal, transport::Side};
 
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::engine::{
     api::MainlineStatus, contacts::Paired, meeting::Meeting, pairing::Pairing, peering::Connections,
-    room_members::RoomMembers, settings::Config,
+    settings::Config,
 };
 
 /// The same fields as in `node/meeting.rs`, so that callers compile unchanged. None of them is read.

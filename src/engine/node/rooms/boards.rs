@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
-use warren_model::{PeerName, Role, Room, features, label};
+use warren_model::{PeerName, Role, Room, features, grantee::Grantee, label};
 
 use super::{
     RoomServices,
@@ -22,7 +22,7 @@ use crate::engine::{
     boards::Boards,
     node::{client::Client, parts::Parts},
     rooms::limits::PRESENCE_INTERVAL,
-    settings::{Config, Grantee},
+    settings::Config,
     tunnels::Tunnels,
 };
 

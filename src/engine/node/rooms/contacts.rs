@@ -1,7 +1,10 @@
 //! Answers the questions of the contacts, and applies their permissions to the transfers of files.
 
 use libp2p::PeerId;
-use warren_model::{PeerName, Room, Timestamp, features};
+use warren_model::{
+    PeerName, Room, Timestamp, features, grantee::Grantee, naming::Naming, removed::RemovedDevices,
+    room_members::RoomMembers,
+};
 
 use super::{RoomServices, settings};
 use crate::engine::{
@@ -9,9 +12,7 @@ use crate::engine::{
     contacts::Paired,
     directory::leaves::LeafList,
     node::contact_hooks::ContactHooks,
-    removed::RemovedDevices,
-    room_members::RoomMembers,
-    settings::{Config, FileRule, Grantee, contacts::ContactList, naming::Naming},
+    settings::{Config, FileRule, contacts::ContactList},
 };
 
 impl ContactHooks for RoomServices {

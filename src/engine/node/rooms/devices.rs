@@ -8,7 +8,9 @@ use std::time::Instant;
 use libp2p::PeerId;
 use warren_base::faults::FaultList;
 use warren_model::{
-    Nick, Role, Room, Subject, features, label,
+    Nick, Role, Room, Subject, features,
+    grantee::Grantee,
+    label,
     leaf::{self, LeafRoom},
 };
 use warren_net::internal::connections::table::ConnectionTable;
@@ -23,7 +25,6 @@ use crate::engine::{
     },
     directory::leaves::{LeafEntry, LeafList},
     rooms::{Rooms, members::Members},
-    settings::Grantee,
 };
 
 /// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent`

@@ -7,7 +7,7 @@ use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
 use warren_base::{accounts::Account, optional::Optional};
 use warren_gossip::internal as gossip;
-use warren_model::features;
+use warren_model::{features, room_members::RoomEvent};
 use warren_net::internal::{
     connections::table::AGENT, introduction::Introduction, protocols::StreamEvent, resolved::Resolution,
 };
@@ -20,7 +20,6 @@ use crate::engine::{
     leaves,
     node::{Api, parts::Parts},
     pulse::{Pulse, PulseResult},
-    room_members::RoomEvent,
     rooms,
     transfers::{self, Transfers},
 };

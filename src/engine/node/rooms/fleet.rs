@@ -15,8 +15,8 @@ use warren_base::{
     store::Written,
 };
 use warren_model::{
-    Invitation, Nick, PeerName, Role, Room, Secret, features, invitation::terms::Terms, leaf, limits,
-    roster_name::RosterName,
+    Invitation, Nick, PeerName, Role, Room, Secret, features, grantee::Grantee, invitation::terms::Terms,
+    leaf, limits, roster_name::RosterName,
 };
 use warren_net::internal::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of};
 
@@ -33,7 +33,7 @@ use crate::engine::{
     leaves::{Approval, Leaves, Renaming, hub_of},
     node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
     rooms::{Rooms, private::invitation_id},
-    settings::{Config, Grantee},
+    settings::Config,
     tunnels::limits::FLEET_NODES,
 };
 

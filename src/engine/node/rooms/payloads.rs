@@ -9,14 +9,13 @@ use std::time::Instant;
 use async_channel::Sender;
 use warren_base::{memory::Usage, optional::Optional};
 use warren_gossip::internal::{self as gossip, Router};
-use warren_model::{Content, Room, features, large::PayloadId};
+use warren_model::{Content, Room, features, large::PayloadId, room_members::RoomEvent};
 use warren_net::internal::protocols::Streams;
 
 use crate::engine::{
     api::{Answer, PayloadCommand, Refusal, Storage, reply},
     blobs::{Blobs, Event, View},
     node::settings,
-    room_members::RoomEvent,
     rooms::Rooms,
     settings::Config,
 };

@@ -2,13 +2,13 @@
 //!
 //! Neither an operator nor the web page has the permissions that the node's user has on its machine.
 
-use warren_model::{Role, Room, features};
+use warren_model::{Role, Room, features, grantee::Grantee};
 
 use super::RoomServices;
 use crate::engine::{
     api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
     node::{client::Origin, parts::Parts},
-    settings::{Grantee, contacts::Permission},
+    settings::contacts::Permission,
 };
 
 const GRANTS_EXEC: &str =

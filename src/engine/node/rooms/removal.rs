@@ -6,7 +6,7 @@ use warren_base::{
     faults::{Kind, faults},
     store::Written,
 };
-use warren_model::{PeerName, Role, Room, features};
+use warren_model::{PeerName, Role, Room, features, grantee::Grantee};
 
 use super::RoomServices;
 use crate::engine::{
@@ -16,7 +16,6 @@ use crate::engine::{
     },
     directory::{Directory, leaves::FoundLeaf},
     node::{client::Origin, parts::Parts},
-    settings::Grantee,
 };
 
 /// Maximum number of memberships of removed devices that the fault names, so that it stays readable.

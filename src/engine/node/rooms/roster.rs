@@ -8,7 +8,8 @@
 
 use libp2p::PeerId;
 use warren_model::{
-    PeerName, Role, Room, features, invitation::terms::InvitationId, recovery_code::RecoveryCode,
+    PeerName, Role, Room, features, grantee::Grantee, invitation::terms::InvitationId,
+    recovery_code::RecoveryCode,
 };
 
 use super::{RoomServices, devices::sort_by_name};
@@ -31,7 +32,6 @@ use crate::engine::{
         removal::no_leaf,
     },
     rooms::Rooms,
-    settings::Grantee,
 };
 
 impl RoomServices {

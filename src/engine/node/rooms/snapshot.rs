@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
-use warren_model::Room;
+use warren_model::{Room, grantee::Grantee};
 use warren_net::internal::{connections::table::ConnectionTable, nat::report::Reachability, scope};
 
 use super::{RoomServices, devices::DeviceView, mesh};
@@ -13,7 +13,6 @@ use crate::engine::{
         roster::{LeafState, RosterAnswer, RosterChange},
     },
     node::{Node, meeting},
-    settings::Grantee,
 };
 
 /// Answers a frontend that asks for a snapshot.

@@ -7,12 +7,10 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_history::{MessageInfo, Run};
 use warren_model::dating::Steady;
 
-use crate::engine::{
-    api::start_point::{MessageInfo, StartPoint},
-    rooms::{history::runs::Run, limits},
-};
+use crate::engine::{api::start_point::StartPoint, rooms::limits};
 
 /// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.
 const MAX_TRACKED_READERS: usize = 4;

@@ -17,6 +17,7 @@ use warren_gossip::internal::{
     limits::PUBLISH_PATIENCE,
     spans::{SequenceNumber, Span, Spans},
 };
+use warren_history::{Ledger, MessageInfo, Progress, limits::ORDER_TICK};
 use warren_model::{
     Timestamp,
     batch::{Appended, Batch, Origin},
@@ -26,13 +27,7 @@ use warren_model::{
 };
 
 use super::{Listening, author_clock::AuthorClock};
-use crate::engine::{
-    api::start_point::MessageInfo,
-    rooms::{
-        history::{ledger::Ledger, window::Progress},
-        limits,
-    },
-};
+use crate::engine::rooms::limits;
 
 /// Bytes that a waiting message costs in addition to its content.
 pub(super) const ORDER_ITEM_BYTES: usize = 480;
@@ -335,7 +330,7 @@ impl Sequence {
     /// whether their absence would be a gap.
     pub(super) fn question(&self, is_settled: bool, now: Instant) -> Option<(Timestamp, bool)> {
         let first = self.held.front()?;
-        if now < self.waits_since + limits::ORDER_TICK {
+        if now < self.waits_since + ORDER_TICK {
             return None;
         }
         let is_gap = first.is_gap();

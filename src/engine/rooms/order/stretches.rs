@@ -5,13 +5,11 @@
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_history::{Ledger, numbers::Offered};
 use warren_model::{cursor::author_of, dating::Steady};
 
 use super::sequence::{Held, Sequence};
-use crate::engine::{
-    api::overtaking::{HeldMessages, Stretch},
-    rooms::history::{ledger::Ledger, numbers::Offered},
-};
+use crate::engine::api::overtaking::{HeldMessages, Stretch};
 
 /// A neighbour's answer to a request for all messages since a time.
 pub(crate) struct NewsAnswer<'a> {

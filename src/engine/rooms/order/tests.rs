@@ -1,4 +1,5 @@
 use std::time::Duration;
+use warren_history::limits::ORDER_TICK;
 
 use warren_gossip::internal::spans::SequenceNumber;
 use warren_model::{
@@ -242,7 +243,7 @@ fn messages_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     cursor.advance(warren_model::cursor::Position::new(author_of(&test.author), time, next), time);
     test.order.listening.add_reader(StartPoint::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
-    test.now += limits::ORDER_TICK;
+    test.now += ORDER_TICK;
     let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false, holders: None };
     assert_eq!(
         test.order.poll(&neighbours, test.now).map(|question| question.needed_after),
@@ -318,7 +319,7 @@ fn a_run_after_a_killed_one_waits_for_its_tail() {
     let mut test = Test::settled();
     test.say(START + 1, &[0]);
     test.say(START + 100, &[0]);
-    test.wait(limits::ORDER_TICK);
+    test.wait(ORDER_TICK);
     test.push(START + 1, 1, Body::text("tail"), Origin::Recovered);
     assert_eq!(test.appended(), "0 tail");
     test.answer(true);
@@ -329,7 +330,7 @@ fn a_run_after_a_killed_one_waits_for_its_tail() {
 fn what_was_said_before_the_start_makes_no_gap_and_comes_first() {
     let mut test = Test::new();
     test.say(1000, &[900]);
-    test.wait(limits::ORDER_TICK);
+    test.wait(ORDER_TICK);
     for number in [5, 898, 899] {
         test.push(1000, number, Body::text(number.to_string()), Origin::Earlier);
     }
@@ -341,7 +342,7 @@ fn what_was_said_before_the_start_makes_no_gap_and_comes_first() {
 fn a_beginning_does_not_wait_long_for_neighbours_that_do_not_answer() {
     let mut test = Test::new();
     test.say(1000, &[900]);
-    test.wait(limits::ORDER_SETTLE + 2 * limits::ORDER_TICK);
+    test.wait(limits::ORDER_SETTLE + 2 * ORDER_TICK);
     assert_eq!(test.appended(), "900");
 }
 

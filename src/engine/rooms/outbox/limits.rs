@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use warren_base::rate_limit::Rate;
-
-use crate::engine::rooms::history::limits::HISTORY_PACE_PER_OWNER;
+use warren_history::limits::HISTORY_PACE_PER_OWNER;
 
 /// Maximum number of waiting messages in all rooms: more than a person types while the others are on holiday.
 pub(crate) const MESSAGES: usize = 1000;

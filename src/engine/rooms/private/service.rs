@@ -35,6 +35,7 @@ use warren_model::{
     features::PRIVATE,
     invitation::secret::RoomId,
     relation::Relation,
+    removed::RemovedDevices,
 };
 use warren_net::internal::protocols::{StreamEvent, Streams};
 
@@ -55,7 +56,6 @@ use crate::{
     base::logs,
     engine::{
         api::{Refusal, roster::Roster},
-        removed::RemovedDevices,
         rooms::Settings,
     },
 };

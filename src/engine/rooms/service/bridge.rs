@@ -20,6 +20,7 @@ use async_channel::Receiver;
 pub(super) use self::outbound::Outbound;
 pub(crate) use self::outbound::Read;
 pub(crate) use super::bridged_message::BridgedMessage;
+use warren_history::{Ledger, LinkProgress, NewValue, scope_hash};
 use warren_model::{
     Room,
     cursor::{Author, Mark, author_of},
@@ -35,16 +36,7 @@ use super::{
 };
 use crate::engine::{
     api::{Answer, Refusal},
-    rooms::{
-        history::{
-            ledger::{
-                Ledger,
-                link_progress::{LinkProgress, scope_hash},
-            },
-            log::NewValue,
-        },
-        limits,
-    },
+    rooms::limits,
 };
 
 /// The other end of a link: a leaf of this node, or this node's hub.

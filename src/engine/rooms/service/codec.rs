@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use warren_history::Codec;
 use warren_model::{
     Room,
     envelope::{self, Body, peek},
@@ -11,7 +12,7 @@ use warren_model::{
 };
 
 use super::privacy::Privacy;
-use crate::engine::rooms::{history::sieve::Codec, private::StoredKeys};
+use crate::engine::rooms::private::StoredKeys;
 
 struct RoomCodec {
     /// `None` in a public room.

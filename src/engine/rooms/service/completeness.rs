@@ -4,16 +4,11 @@
 
 use std::sync::Arc;
 
+use warren_history::{Entry, Summary, Unreadable};
 use warren_model::{Room, Timestamp, features};
 
 use super::{bridge::Bridge, shared::Shared};
-use crate::engine::{
-    api::{Event, feed::Feed},
-    rooms::history::{
-        Entry,
-        ledger::unreadable::{Summary, Unreadable},
-    },
-};
+use crate::engine::api::{Event, feed::Feed};
 
 impl Shared {
     /// Whether this node has dropped an unreadable or doubtful message from `start` on.

@@ -12,6 +12,10 @@ use std::{task::Poll, time::Instant};
 use async_channel::Sender;
 use libp2p::PeerId;
 use warren_gossip::internal::{Router, spans::Span};
+use warren_history::{
+    Ended, Sweep,
+    limits::{HISTORY_DELAY, ORDER_TICK},
+};
 use warren_model::{Room, Timestamp};
 
 use self::handover::Handover;
@@ -19,10 +23,7 @@ use super::{Context, sending::Sending, shared::Shared};
 use crate::engine::{
     api::{Answer, Refusal, reply},
     limits::{DELIVERY, DELIVERY_LOOK, HISTORY_YOUNG},
-    rooms::{
-        history::{exchange::Ended, limits::HISTORY_DELAY, sweep::Sweep},
-        limits,
-    },
+    rooms::limits,
 };
 
 /// Maximum number of neighbours per room that are remembered as having fallen behind a publisher.
@@ -193,7 +194,7 @@ impl Confirmations {
                 // If no more messages follow, only an announcement shows the neighbour that the last ones are
                 // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
-                    announcer.answer(now, limits::ORDER_TICK);
+                    announcer.answer(now, ORDER_TICK);
                 }
                 shared.exchanges.sweep(room, peer, now, sweep);
             } else if matches!(lagging.state, State::Behind(_))

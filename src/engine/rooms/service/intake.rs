@@ -13,6 +13,7 @@ use libp2p::PeerId;
 
 pub(super) use self::fetched::Fetched;
 use warren_gossip::internal::RawMessage;
+use warren_history::{Entry, limits::HISTORY_PACE};
 use warren_model::{
     MessageId, Room, Timestamp,
     batch::Origin,
@@ -27,7 +28,6 @@ use crate::{
     engine::{
         api::Stats,
         rooms::{
-            history::Entry,
             limits, plain,
             private::Source,
             replay::{Arrival, Freshness, Replay, Seen},
@@ -157,7 +157,7 @@ impl Intake {
                 // by its number, which is safe against replays.
                 let is_numbered_message = envelope.header.place.run != 0 && envelope.body.is_said();
                 if is_numbered_message {
-                    shared.exchanges.request(room, delivery.from, shared.clocks.now() + limits::HISTORY_PACE);
+                    shared.exchanges.request(room, delivery.from, shared.clocks.now() + HISTORY_PACE);
                 }
                 cx.stats.stale = cx.stats.stale.wrapping_add(1);
                 Err(Validation::Stale)

@@ -1,6 +1,7 @@
 //! Collects the references to large payloads that enter a room's log. The node takes the references from
 //! here, and passes them to the store that fetches and keeps large payloads.
 
+use warren_history::Entry;
 use warren_model::{
     MessageId, Room, Timestamp,
     batch::{Batch, Origin},
@@ -12,7 +13,6 @@ use warren_model::{
 };
 
 use super::{Rooms, privacy::decode_batch, shared::Shared};
-use crate::engine::rooms::history::Entry;
 
 /// The changes of the log that the store of large payloads has yet to get.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 
 use libp2p::PeerId;
 use warren_base::memory;
+use warren_history::{Found, History, Query, Wanted, limits};
 use warren_model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady, features};
 
 use super::{
@@ -12,14 +13,7 @@ use super::{
     shared::Shared,
     tasks::{self, Task},
 };
-use crate::engine::{
-    api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
-    rooms::history::{
-        History, limits,
-        query::{Found, Query},
-        sieve::Wanted,
-    },
-};
+use crate::engine::api::{Answer, AnswerSender, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply};
 
 /// The retained values in one answer may take a quarter of the memory budget, since a frontend copies them
 /// when it writes the answer.

@@ -1,6 +1,7 @@
 //! Finds the chat message that a user wants to reply to, edit or delete, for `Sending::revise`. The history
 //! is searched page by page, on the disk if the node has one.
 
+use warren_history::{AFTER_ALL, Entry, Query};
 use warren_model::{Message, Room};
 
 use super::{
@@ -8,15 +9,9 @@ use super::{
     shared::Shared,
     tasks::{self, Task},
 };
-use crate::engine::{
-    api::{
-        Answer, AnswerSender, Earlier, Refusal, reply,
-        revising::{FoundMessage, MessageSelector, ReviseAction, ReviseRequest},
-    },
-    rooms::history::{
-        Entry,
-        query::{AFTER_ALL, Query},
-    },
+use crate::engine::api::{
+    Answer, AnswerSender, Earlier, Refusal, reply,
+    revising::{FoundMessage, MessageSelector, ReviseAction, ReviseRequest},
 };
 
 /// Starts the search for the message of a request. `answer` gets the message or a refusal. For `corrections`,

@@ -33,12 +33,12 @@ use libp2p::{PeerId, identity::Keypair};
 pub(crate) use self::roster_editor::RosterEditor;
 use warren_base::optional::Optional;
 use warren_gossip::internal::TopicId;
-use warren_model::{Nick, Pass, Room, features, leaf::LeafRoom, spelling};
+use warren_model::{Nick, Pass, Room, features, leaf::LeafRoom, room_members::RoomEvent, spelling};
 use warren_net::internal::protocols::Streams;
 
 use self::{admissions::Admissions, names::Names, visits::Visits};
 use super::{
-    Context, RoomEvent,
+    Context,
     clocks::Clocks,
     joined::{Codecs, JoinedRoom, JoinedRooms},
     moderation::Moderation,

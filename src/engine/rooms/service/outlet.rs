@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::RoomEvent;
+use warren_model::room_members::RoomEvent;
+
 use crate::{
     base::logs,
     engine::api::{Event, EventBus},

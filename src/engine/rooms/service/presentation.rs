@@ -1,6 +1,7 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without repeats and
 //! the messages of muted peers. The readers, the listings of the history and the searches all use it.
 
+use warren_history::{Entry, limits::QUERY_ENTRIES};
 use warren_model::{
     Content, Message, MessageId, MessageRef, Room, Timestamp,
     batch::{Batch, Origin},
@@ -8,10 +9,7 @@ use warren_model::{
 };
 
 use super::{privacy::decode_batch, repeats, shared::Shared};
-use crate::engine::{
-    api::Earlier,
-    rooms::history::{Entry, limits::QUERY_ENTRIES},
-};
+use crate::engine::api::Earlier;
 
 /// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
 const QUOTE_CHARS: usize = 50;

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
 use warren_base::store::{StateFile, Written};
+use warren_history::Entry;
 use warren_model::{
     Room, Timestamp,
     batch::{Batch, Origin},
@@ -28,7 +29,6 @@ use crate::{
         api::Refusal,
         rooms::{
             Settings,
-            history::Entry,
             known_names::KnownNames,
             noted_names::NotedNames,
             private::{Access, Admission, FrameError, Opened, PrivateEvent, PrivateRooms, Source},

@@ -14,6 +14,7 @@ use libp2p::{
 };
 use warren_base::protobuf::write_varints;
 use warren_gossip::internal::{PublishError, RawMessage, Router, TopicId, spans::SequenceNumber};
+use warren_history::limits::GOSSIP_SPREAD_TIME;
 use warren_model::{
     Collector, Content, Data, MessageId, Room, Timestamp, Version,
     dating::{Steady, age, millis},
@@ -242,7 +243,7 @@ impl OwnRun {
     /// both messages.
     fn pause_before(&mut self, body: &Body, now: Steady) -> u64 {
         let pause_ms = age(self.last_message_at, now).max(1);
-        let is_implied = body.is_said() && pause_ms < millis(limits::GOSSIP_SPREAD_TIME).cast_unsigned();
+        let is_implied = body.is_said() && pause_ms < millis(GOSSIP_SPREAD_TIME).cast_unsigned();
         if body.is_said() {
             self.last_message_at = now;
         }

@@ -20,6 +20,7 @@ pub(super) use self::{
     retained::with_envelopes,
 };
 use warren_base::flat::FlatMap;
+use warren_history::{AFTER_ALL, Entry, Query, Walk, limits::HISTORY_FIRST};
 use warren_model::{
     Room, Timestamp,
     batch::{Appended, Batch, Origin},
@@ -42,16 +43,8 @@ use crate::{
             feed::Feed,
             filter::SubjectFilter,
             start_point::StartPoint,
-            walk::Walk,
         },
-        rooms::{
-            history::{
-                Entry,
-                limits::HISTORY_FIRST,
-                query::{AFTER_ALL, Query},
-            },
-            limits,
-        },
+        rooms::limits,
     },
 };
 
@@ -323,7 +316,7 @@ pub(super) fn load_backlog(room: &Room, end: u64, shared: &mut Shared) {
     }
 }
 
-/// Notifies the readers of retained values that an [early](crate::engine::rooms::history::Early) one has arrived.
+/// Notifies the readers of retained values that an [early](warren_history::Early) one has arrived.
 pub(super) fn on_early_value(room: &Room, shared: &Shared) {
     let Some(state) = shared.log.logged(room) else { return };
     let end = state.order.ledger.counts.length;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 use warren_gossip::internal::message_id;
+use warren_history::{Entry, limits::BORROWED_TIME_LAG};
 use warren_model::{
     Room,
     batch::{Batch, Origin},
@@ -13,13 +14,7 @@ use warren_model::{
 };
 
 use super::{Context, clocks::Clocks, room_log::LoggedRoom, shared::Shared};
-use crate::{
-    base::logs,
-    engine::{
-        limits::HISTORY_YOUNG,
-        rooms::history::{Entry, limits::BORROWED_TIME_LAG},
-    },
-};
+use crate::{base::logs, engine::limits::HISTORY_YOUNG};
 
 /// Time for which the report of an age may have travelled. So the earlier start of a node may have had a message
 /// that seems to be from the first moments of this one. The bound is fixed, since an exchange can pause for long.

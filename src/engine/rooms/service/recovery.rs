@@ -21,6 +21,11 @@ use self::overdue::OverdueMembers;
 pub(super) use self::supply::run_errand;
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::Router;
+use warren_history::{
+    DataRequest, Ended, ExchangeResult, Hello, Link, Need, Offer, Remembered, Sweep, Terms, Window,
+    limits::{GOSSIP_SPREAD_TIME, HISTORY_FIRST, ORDER_TICK, RETAINED_SUBJECTS},
+    schedule::delay,
+};
 use warren_model::{Pass, Room, Timestamp, features, metrics::Recall};
 use warren_net::internal::{
     connections::limits::{CONNECTION_YOUNG, ROOM_LINKS},
@@ -34,15 +39,6 @@ use crate::{
         api::Stats,
         limits::HISTORY_YOUNG,
         rooms::{
-            history::{
-                limits::{HISTORY_FIRST, RETAINED_SUBJECTS},
-                link::{DataRequest, Link, Need},
-                log::Remembered,
-                service::{Ended, ExchangeResult, Offer, delay},
-                sweep::Sweep,
-                sync::Hello,
-                window::{Terms, Window},
-            },
             limits,
             order::{Neighbours, Order, Question},
         },
@@ -500,7 +496,7 @@ impl Recovery {
             // members comparing all the time. If the messages are so recent that gossip may still be
             // spreading them (`is_spreading`), the sweeps wait for that, and are optional.
             let earliest = self.earliest_sweeps.get_or_insert(room.clone(), now);
-            let wanted_at = if is_spreading { now + limits::GOSSIP_SPREAD_TIME } else { now };
+            let wanted_at = if is_spreading { now + GOSSIP_SPREAD_TIME } else { now };
             let at = wanted_at.max(*earliest);
             *earliest = at.max(now + HISTORY_FIRST);
             let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
@@ -628,7 +624,7 @@ fn ask_for_missing_messages(
     let sweep = Sweep::awaited(from, needed_after);
     for (position, peer) in (0..).zip(peers) {
         // The times are staggered, so that the peers are asked in the given order.
-        shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * position, sweep);
+        shared.exchanges.sweep(room, peer, shared.clocks.now() + ORDER_TICK / 100 * position, sweep);
         if !shared.log.history().is_on() {
             on_no_answer(room, &peer, shared);
         }

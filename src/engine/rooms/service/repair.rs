@@ -4,6 +4,10 @@
 use std::mem;
 
 use warren_gossip::internal::message_id;
+use warren_history::{
+    Ended, Entry, Query, Want,
+    limits::{HISTORY_FIRST, QUERY_BYTES},
+};
 use warren_model::{
     Room, Timestamp,
     batch::Origin,
@@ -17,15 +21,7 @@ use super::{
     recovered::{Fetch, accept_recovered, accept_replacements},
     shared::Shared,
 };
-use crate::engine::{
-    api::feed::Feed,
-    rooms::history::{
-        Entry,
-        limits::{HISTORY_FIRST, QUERY_BYTES},
-        query::{Query, Want},
-        service::Ended,
-    },
-};
+use crate::engine::api::feed::Feed;
 
 /// Gives the disk the envelope with the index `at` of an exchange, if that is a valid message which the disk has
 /// lost. `dating` is its reported age. Returns whether the envelope needs no further validation.

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use warren_history::Hour;
 use warren_model::{
     Content, Room,
     batch::{Batch, Crossing},
@@ -16,7 +17,6 @@ use warren_model::{
 };
 
 use super::shared::Shared;
-use crate::engine::rooms::history::ledger::sources::Hour;
 
 /// The shortest time for which a silent run is remembered, even with a shorter `--keep`. By default, other
 /// nodes keep its messages that long, and can send them again.

@@ -3,6 +3,7 @@
 //! can stay.
 
 use libp2p::PeerId;
+use warren_history::{NewValue, cost_of_value};
 use warren_model::{
     Content, Data, Room,
     batch::Origin,
@@ -13,10 +14,7 @@ use warren_model::{
 };
 
 use super::{privacy::decode_batch, shared::Shared};
-use crate::engine::{
-    api::Refusal,
-    rooms::history::log::{NewValue, capacity::cost_of_value},
-};
+use crate::engine::api::Refusal;
 
 /// Refuses a client's message if it is a retained value that does not fit. `envelope_bytes` is its size as it
 /// is stored.

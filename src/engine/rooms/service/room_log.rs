@@ -32,6 +32,10 @@ use warren_base::{
     optional::Optional,
 };
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{
+    Entry, ExpiryContext, Found, History, StoredMessage, Write,
+    limits::{CACHE_BYTES, HISTORY_SYNC_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
+};
 use warren_model::{
     Content, Keep, Message, MessageId, Room, Timestamp,
     batch::{Appended, Batch, Origin},
@@ -48,18 +52,7 @@ use super::{
     membership::Membership,
     privacy::{Privacy, decode_stored},
 };
-use crate::engine::rooms::{
-    Settings, endings,
-    history::{
-        Entry, History,
-        ledger::undelivered::StoredMessage,
-        limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
-        query::Found,
-        record::{ExpiryContext, Write},
-    },
-    limits,
-    order::Order,
-};
+use crate::engine::rooms::{Settings, endings, order::Order};
 
 /// The budget for the messages that wait for earlier ones, in all rooms together, is
 /// `max(ORDER_BYTES, keep_bytes / ORDER_BUDGET_DIVISOR)`, where `keep_bytes` is the value of `--keep-bytes`.
@@ -67,7 +60,7 @@ const ORDER_BUDGET_DIVISOR: usize = 4;
 
 /// Minimum budget in bytes for the messages that wait: enough for one exchange that arrives in any order.
 /// Above the budget, a hole of the author with the most waiting bytes is given up.
-const ORDER_BYTES: usize = 3 * limits::HISTORY_SYNC_BYTES / 2;
+const ORDER_BYTES: usize = 3 * HISTORY_SYNC_BYTES / 2;
 
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {

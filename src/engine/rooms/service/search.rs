@@ -2,6 +2,7 @@
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
 //! Instead, the database's thread leaves out most messages that lack the words.
 
+use warren_history::{Entry, Found, Query, Wanted};
 use warren_model::{Room, Timestamp, cursor::author_of, envelope::peek, words::Words};
 
 use super::{Rooms, presentation::messages_of, shared::Shared};
@@ -10,14 +11,7 @@ use crate::engine::{
         Answer, AnswerSender, Earlier, Refusal, reply,
         search::{Bookmark, Search},
     },
-    rooms::{
-        history::{
-            Entry,
-            query::{Found, Query},
-            sieve::Wanted,
-        },
-        private::Source,
-    },
+    rooms::private::Source,
 };
 
 impl Rooms {

@@ -27,6 +27,7 @@ use warren_gossip::internal::{
     message_id,
     spans::{SequenceNumber, Span},
 };
+use warren_history::{Entry, Inquiries, QueueSpace, limits::HISTORY_PACE};
 use warren_model::{
     Content, MessageId, Room,
     batch::{Batch, Origin},
@@ -48,7 +49,6 @@ use crate::engine::{
     rooms::{
         Settings,
         endings::{self, Endings},
-        history::{Entry, archive::QueueSpace, inquiry::Inquiries},
         limits,
         outbox::{self, Outbox},
     },
@@ -637,7 +637,7 @@ fn handle_unsent(
         }
     }
     if wants_queue {
-        shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+        shared.compare_room(room, shared.clocks.now() + HISTORY_PACE);
     }
     // The outbox has a copy of its own messages, so they need no tracking.
     let is_tracked = wants_queue && batch.is_queued && !batch.is_from_outbox;

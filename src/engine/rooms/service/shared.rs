@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 use warren_gossip::internal::Router;
+use warren_history::{Entry, Exchanges, Shortcuts, Sieve, Wanted, schedule::delay};
 use warren_model::{
     Room,
     batch::Batch,
@@ -21,14 +22,7 @@ use crate::{
     base::logs,
     engine::{
         api::{Earlier, Refusal},
-        rooms::{
-            history::{
-                Entry, Exchanges,
-                service::delay,
-                sieve::{Shortcuts, Sieve, Wanted},
-            },
-            replay::Echoes,
-        },
+        rooms::replay::Echoes,
     },
 };
 

@@ -9,6 +9,7 @@
 
 use std::mem;
 
+use warren_history::{AFTER_ALL, Found, Query};
 use warren_model::{
     Content, DELETED, DELETION_TEXT, MessageRef, Room,
     cursor::author_of,
@@ -28,13 +29,7 @@ use super::{
     shared::Shared,
     tasks::{self, Suspended, Task},
 };
-use crate::engine::{
-    api::SendMode,
-    rooms::{
-        history::query::{AFTER_ALL, Found, Query},
-        private::Source,
-    },
-};
+use crate::engine::{api::SendMode, rooms::private::Source};
 
 /// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
 /// 100 bytes each. An edit usually follows its message closely, so a search holds only a few.

@@ -13,16 +13,11 @@ use std::{
 use futures::channel::oneshot;
 use smol::future::{self, Boxed};
 use warren_base::mutex::Mutex;
+use warren_history::{Found, Query, Wanted};
 use warren_model::{Room, features};
 
 use super::{Rooms, shared::Shared};
-use crate::engine::{
-    api::{Answer, AnswerSender, Refusal, reply},
-    rooms::history::{
-        query::{Found, Query},
-        sieve::Wanted,
-    },
-};
+use crate::engine::api::{Answer, AnswerSender, Refusal, reply};
 
 /// An async function's access to the rooms. The function may await only this type's methods, one at a time,
 /// since nothing else would continue it.

@@ -10,13 +10,10 @@ use std::{
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::Router;
+use warren_history::{Inquiries, Question, Step, limits};
 use warren_model::{Content, Room, Version};
 
 use super::shared::Shared;
-use crate::engine::rooms::history::{
-    inquiry::{Inquiries, Question, Step},
-    limits,
-};
 
 /// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.
 /// Several neighbours are asked, since some may have just started themselves.

@@ -9,13 +9,14 @@ use std::{
     time::Duration,
 };
 
+use warren_history::Walk;
 use warren_model::{Message, Room};
 
 use super::{Broker, Provenance, version};
 use crate::{
     app::frontend::mqtt::{losses::Loss, retained::Replay},
     embed::{Reply, RoomClient},
-    engine::api::{Handle, Refusal, internal::Retained, walk::Walk},
+    engine::api::{Handle, Refusal, internal::Retained},
 };
 
 /// Reads the room's retained messages. It is a separate client of the node, so that its requests do not wait

@@ -4,7 +4,12 @@
 
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
-use warren_model::{Role, Room, invitation::terms::InvitationId, roster_name::RosterName};
+use warren_model::{
+    Role, Room,
+    invitation::terms::InvitationId,
+    naming::{Naming, Validity},
+    roster_name::RosterName,
+};
 
 use super::Access;
 use crate::engine::{
@@ -15,7 +20,6 @@ use crate::engine::{
         ownership::Ownership,
         sightings::Sightings,
     },
-    settings::naming::{Naming, Validity},
 };
 
 impl Access {

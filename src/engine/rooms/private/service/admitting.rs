@@ -7,17 +7,14 @@
 //! invitation still opens the room's notice, nobody else gets messages.
 
 use libp2p::PeerId;
-use warren_model::{Room, Timestamp};
+use warren_model::{Room, Timestamp, removed::RemovedDevices};
 
 use super::{PrivateEvent, PrivateRooms, exchange::ShownAdmission};
-use crate::engine::{
-    removed::RemovedDevices,
-    rooms::private::{
-        Access, Admission,
-        access::SignedKeeperList,
-        known::{KnownRoom, OwnerWait, RoomStatus},
-        limits,
-    },
+use crate::engine::rooms::private::{
+    Access, Admission,
+    access::SignedKeeperList,
+    known::{KnownRoom, OwnerWait, RoomStatus},
+    limits,
 };
 
 impl PrivateRooms {

@@ -12,6 +12,11 @@ use std::{collections::VecDeque, ops::Range};
 
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{
+    Entry, Ledger, LinkProgress, Query,
+    limits::{QUERY_BYTES, QUERY_ENTRIES},
+    scope_hash,
+};
 use warren_model::{
     Room, Timestamp,
     batch::{Appended, Batch, Origin},
@@ -21,18 +26,7 @@ use warren_model::{
 };
 
 use super::{BridgedMessage, FarEnd, index::Index, prefixes::PrefixTracker};
-use crate::engine::rooms::{
-    history::{
-        Entry,
-        ledger::{
-            Ledger,
-            link_progress::{LinkProgress, scope_hash},
-        },
-        limits::{QUERY_BYTES, QUERY_ENTRIES},
-        query::Query,
-    },
-    service::{privacy::decode_batch, repeats, shared::Shared},
-};
+use crate::engine::rooms::service::{privacy::decode_batch, repeats, shared::Shared};
 
 /// The indexes and the page of the log from which messages for far ends are read.
 #[derive(Default)]

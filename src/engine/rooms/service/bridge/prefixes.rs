@@ -6,6 +6,7 @@
 //! The search reads the room's log page by page.
 
 use warren_base::flat::FlatSet;
+use warren_history::{Entry, Found, Query, UsedPrefixes};
 use warren_model::{
     Room,
     batch::{Batch, Origin},
@@ -13,11 +14,6 @@ use warren_model::{
 };
 
 use crate::engine::rooms::{
-    history::{
-        Entry,
-        ledger::prefixes::UsedPrefixes,
-        query::{Found, Query},
-    },
     limits,
     service::{
         privacy::decode_batch,

@@ -13,20 +13,17 @@ use std::{
 
 use libp2p::PeerId;
 use warren_gossip::internal::{Router, spans::Span};
+use warren_history::{Ended, Receipt, Sweep, limits::HISTORY_PACE};
 use warren_model::{Room, Timestamp};
 
 use crate::engine::{
     api::Refusal,
     limits::DELIVERY,
-    rooms::{
-        history::{exchange::Ended, receipt::Receipt, sweep::Sweep},
-        limits,
-        service::shared::Shared,
-    },
+    rooms::{limits, service::shared::Shared},
 };
 
 /// How often a waiting publisher compares histories with the members that have not acknowledged its messages.
-const CONFIRM_RETRY_INTERVAL: Duration = limits::HISTORY_PACE;
+const CONFIRM_RETRY_INTERVAL: Duration = HISTORY_PACE;
 
 /// How long a neighbour that sends no acknowledgements has to stay connected to count as a receiver. A peer
 /// that is there only to send leaves within half a second.

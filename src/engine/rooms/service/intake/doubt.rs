@@ -1,19 +1,13 @@
 //! Handles a fetched message of a run that the ledger may have forgotten.
 //!
-//! Below its [floor](crate::engine::rooms::history::ledger::Ledger::floor), such a message is refused, since
+//! Below its [floor](warren_history::ledger::Ledger::floor), such a message is refused, since
 //! readers could get it twice. But it may never have arrived, so they get a gap, and its author keeps it.
 
 use libp2p::PeerId;
+use warren_history::{Checkpoint, Entry, UnreadableMessage, Window};
 use warren_model::{Room, cursor::author_of};
 
-use crate::engine::rooms::{
-    history::{
-        Entry,
-        ledger::{Checkpoint, unreadable::UnreadableMessage},
-        window::Window,
-    },
-    service::shared::Shared,
-};
+use crate::engine::rooms::service::shared::Shared;
 
 /// A numbered message that is not known to have arrived before.
 #[derive(Clone, Copy)]

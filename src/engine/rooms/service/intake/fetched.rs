@@ -9,6 +9,11 @@ use std::cmp::Reverse;
 
 use libp2p::PeerId;
 use warren_gossip::internal::message_id;
+use warren_history::{
+    Ended, Entry, UnreadableMessage,
+    limits::{GOSSIP_SPREAD_TIME, HISTORY_PER_TURN},
+    numbers,
+};
 use warren_model::{
     MessageId, Room, Timestamp,
     batch::Origin,
@@ -24,11 +29,6 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             authors::AuthorRates,
-            history::{
-                Entry, ledger::unreadable::UnreadableMessage, limits::HISTORY_PER_TURN, numbers,
-                service::Ended,
-            },
-            limits,
             private::Source,
             service::{
                 Context,
@@ -106,7 +106,7 @@ impl Fetched {
             .map(|data| (claimed_time(room, &data, shared), data, reported_datings.next()))
             .collect();
         sorted.sort_by_key(|(time, ..)| *time);
-        let recent = clocks.time().back(limits::GOSSIP_SPREAD_TIME);
+        let recent = clocks.time().back(GOSSIP_SPREAD_TIME);
         ended.envelopes.extend(sorted.iter_mut().map(|(_, data, _)| std::mem::take(data)));
         let latest = sorted.iter().rfind(|(.., dating)| dating.is_some() || !ended.has_more_by_numbers());
         Fetched {

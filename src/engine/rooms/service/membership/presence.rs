@@ -17,6 +17,7 @@ use warren_model::{
     },
     features,
     metrics::Validation,
+    room_members::RoomEvent,
 };
 
 use super::{MemberEvent, Membership};
@@ -27,7 +28,7 @@ use crate::{
         rooms::{
             members::{Announcer, MemberChange, Members, Sign},
             service::{
-                Context, RoomEvent,
+                Context,
                 clocks::Clocks,
                 joined::{MissingMark, Neighbour, Presence},
             },

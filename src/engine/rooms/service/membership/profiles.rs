@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
-use warren_model::{Room, limits::MEMBERS, profile::Profile};
+use warren_model::{Room, grantee::Grantee, limits::MEMBERS, profile::Profile};
 
 use super::Membership;
-use crate::engine::{api::boards::Announced, settings::Grantee};
+use crate::engine::api::boards::Announced;
 
 /// Minimum time between two announcements that only report a change of this node's profile.
 const PROFILE_PAUSE: Duration = Duration::from_secs(1);

@@ -2,16 +2,15 @@
 //! rooms give permissions, since the roster of a room that this node has left may be outdated.
 
 use libp2p::PeerId;
-use warren_model::{Role, Room, roster_name::RosterName};
+use warren_model::{
+    Role, Room,
+    grantee::Grantee,
+    naming::{Naming, Validity},
+    roster_name::RosterName,
+};
 
 use super::Privacy;
-use crate::engine::{
-    rooms::private::Access,
-    settings::{
-        Grantee,
-        naming::{Naming, Validity},
-    },
-};
+use crate::engine::rooms::private::Access;
 
 impl Privacy {
     /// Returns the keys and the state of each private room that this node is in and has access to.

@@ -1,12 +1,10 @@
 //! The backlog collects earlier messages of a room, which `Readers` then shows in one piece in frontends for
 //! people, such as the terminal. It does no I/O.
 
+use warren_history::limits::RETAINED_SUBJECTS;
 use warren_model::{Message, Timestamp, features, limits::CLOCK_FOLLOWED};
 
-use crate::engine::{
-    limits::CONTROL_EVENT_BYTES,
-    rooms::{history::limits::RETAINED_SUBJECTS, service::presentation::fill_quotes_from_page},
-};
+use crate::engine::{limits::CONTROL_EVENT_BYTES, rooms::service::presentation::fill_quotes_from_page};
 
 /// Maximum bytes of earlier messages that a terminal or a page gets at once, in addition to retained values.
 const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;

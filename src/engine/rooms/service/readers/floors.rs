@@ -3,12 +3,10 @@
 //! The history may drop those messages before the reader resumes, and then only their numbers are left.
 //! Without the record, a gap would count them as lost.
 
+use warren_history::{End, Entry, Ledger, MessageInfo};
 use warren_model::limits::CLOCKS_AGREE;
 
-use crate::engine::{
-    api::start_point::{MessageInfo, StartPoint},
-    rooms::history::{Entry, ledger::Ledger, runs::End},
-};
+use crate::engine::api::start_point::StartPoint;
 
 /// Gives the cursor a floor in each run that may matter to the reader, just after the last message from
 /// before the reader's start. `entries` are the room's messages in memory.

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use warren_history::{Entry, Found, Query, Wanted};
 use warren_model::Room;
 
 use crate::engine::{
@@ -13,14 +14,7 @@ use crate::engine::{
         internal::Responder,
         log_page::{LogPage, LogRequest},
     },
-    rooms::{
-        history::{
-            Entry,
-            query::{Found, Query},
-            sieve::Wanted,
-        },
-        service::{Rooms, presentation::presented_batch, shared::Shared},
-    },
+    rooms::service::{Rooms, presentation::presented_batch, shared::Shared},
 };
 
 /// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes

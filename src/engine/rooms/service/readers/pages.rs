@@ -14,6 +14,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use warren_history::{
+    End, Entry, Found, Ledger, MessageInfo, PartSinceJoin, Query, Run, Shortcuts, Want, Wanted,
+    limits::{HISTORY_FIRST, QUERY_BYTES},
+};
 use warren_model::{
     Pattern, Room, Timestamp,
     batch::{Appended, Batch, Origin},
@@ -32,17 +36,9 @@ use crate::engine::{
         delivery::{Cache, Delivery},
         feed::Feed,
         queue::Queue,
-        start_point::{MessageInfo, StartPoint},
+        start_point::StartPoint,
     },
     rooms::{
-        history::{
-            Entry,
-            ledger::Ledger,
-            limits::{HISTORY_FIRST, QUERY_BYTES},
-            query::{Found, Query, Want},
-            runs::{End, PartSinceJoin, Run},
-            sieve::{Shortcuts, Wanted},
-        },
         limits,
         order::Order,
         service::{

@@ -4,6 +4,10 @@
 
 use std::sync::Arc;
 
+use warren_history::{
+    Entry, Found, History, Query, Walk,
+    limits::{QUERY_BYTES, QUERY_ENTRIES},
+};
 use warren_model::{
     Content, Room,
     batch::{Batch, Origin},
@@ -15,22 +19,14 @@ use crate::engine::{
         feed::Feed,
         internal::{Responder, Retained},
         queue::Queue,
-        walk::Walk,
     },
     limits::FEED_BYTES,
-    rooms::{
-        history::{
-            Entry, History,
-            limits::{QUERY_BYTES, QUERY_ENTRIES},
-            query::{Found, Query},
-        },
-        service::{
-            Rooms,
-            presentation::presented_value,
-            privacy::decode_batch,
-            shared::Shared,
-            tasks::{self, Task},
-        },
+    rooms::service::{
+        Rooms,
+        presentation::presented_value,
+        privacy::decode_batch,
+        shared::Shared,
+        tasks::{self, Task},
     },
 };
 

@@ -3,19 +3,12 @@
 
 use std::collections::VecDeque;
 
+use warren_history::{Entry, Ledger, Query, Want, limits::QUERY_BYTES};
 use warren_model::{Timestamp, batch::Origin, cursor::Position, dating::Steady};
 
 use crate::engine::{
     api::feed::Feed,
-    rooms::{
-        history::{
-            Entry,
-            ledger::Ledger,
-            limits::QUERY_BYTES,
-            query::{Query, Want},
-        },
-        service::{presentation::presented_batch, shared::Shared},
-    },
+    rooms::service::{presentation::presented_batch, shared::Shared},
 };
 
 /// Returns the query that has to precede the batch that ends at `end`.

@@ -6,6 +6,11 @@
 
 use std::time::{Duration, Instant};
 
+use warren_history::{
+    Checkpoint, News, Want, Window,
+    limits::{GOSSIP_SPREAD_TIME, HISTORY_PACE, QUERY_RUNS},
+    numbers,
+};
 use warren_model::{
     Room, Timestamp,
     cursor::author_of,
@@ -15,8 +20,6 @@ use warren_model::{
 
 use super::{Recovery, is_withheld, own_terms};
 use crate::engine::rooms::{
-    history::{ledger::Checkpoint, limits::QUERY_RUNS, link::News, numbers, query::Want, window::Window},
-    limits,
     order::{NewsAnswer, Order},
     service::{Context, intake::Fetched, readers::AwaitedNews, shared::Shared},
 };
@@ -29,7 +32,7 @@ const SWEEP_PATIENCE: Duration = Duration::from_secs(1);
 const NEWS_HALVINGS: u8 = 3;
 
 /// Maximum pause between requests that bring nothing. The sweep needs most of a neighbour's rate limit.
-const LONGEST_PAUSE: Duration = limits::HISTORY_PACE.saturating_mul(4);
+const LONGEST_PAUSE: Duration = HISTORY_PACE.saturating_mul(4);
 
 /// Milliseconds by which a request reaches back beyond the reader's beginning, which is rounded.
 const ROUNDING_MS: i64 = 2;
@@ -60,7 +63,7 @@ impl Recovery {
             self.news.remove(room);
             return None;
         }
-        let first = NewsRequests { due_at: Some(now + SWEEP_PATIENCE), pause: limits::HISTORY_PACE };
+        let first = NewsRequests { due_at: Some(now + SWEEP_PATIENCE), pause: HISTORY_PACE };
         let is_due = self.news.get_or_insert(room.clone(), first).due_at <= Some(now);
         // A neighbour serves only two streams of this node.
         if shared.exchanges.schedule.is_running(room) && shared.exchanges.values.running().is_some() {
@@ -86,7 +89,7 @@ impl Recovery {
         let mut link = self.link(room, &peer, window.max_surplus_bytes(), shared);
         link.news = Some(News { since: since - ROUNDING_MS, asked_at: steady });
         // The margin allows for the time that the request travels.
-        let listed_since = since - millis(limits::GOSSIP_SPREAD_TIME);
+        let listed_since = since - millis(GOSSIP_SPREAD_TIME);
         link.request = numbers::encode_request(Checkpoint::default(), listed_since, steady);
         cx.metrics.recalled(Recall::Asked);
         shared.exchanges.request_news(room.clone(), peer, offer, link, now);
@@ -104,7 +107,7 @@ impl Recovery {
         let now = shared.clocks.now();
         if let Some(requests) = self.news.get_mut(&ended.room) {
             if fetched.has_news {
-                *requests = NewsRequests { due_at: Some(now), pause: limits::HISTORY_PACE };
+                *requests = NewsRequests { due_at: Some(now), pause: HISTORY_PACE };
             } else {
                 requests.due_at = Some(now + requests.pause);
                 requests.pause = LONGEST_PAUSE.min(2 * requests.pause);

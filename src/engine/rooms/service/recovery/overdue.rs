@@ -4,10 +4,11 @@
 
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
+use warren_history::schedule::delay;
 use warren_model::{Room, features};
 use warren_net::internal::protocols::{Lease, Streams};
 
-use crate::engine::rooms::{history::service::delay, service::shared::Shared};
+use crate::engine::rooms::service::shared::Shared;
 
 /// Maximum number of overdue members that are dialled at a time. Even if each takes a whole round of ten minutes,
 /// a full room takes less than half of the default of `--keep`.

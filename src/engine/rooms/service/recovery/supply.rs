@@ -14,6 +14,12 @@ use std::{ops::Range, time::Duration};
 
 use futures::channel::oneshot;
 use libp2p::PeerId;
+use warren_history::{
+    Checkpoint, DataRequest, DataResponse, Found, Ledger, Link, MessageInfo, Need, News, Query, RunId,
+    Undelivered, Want, Window,
+    limits::{GOSSIP_SPREAD_TIME, HISTORY_SYNC_BYTES},
+    numbers::{self, Interest},
+};
 use warren_model::{
     Room, Timestamp,
     cursor::author_of,
@@ -24,21 +30,8 @@ use warren_model::{
 
 use super::{Recovery, news::narrow_to_news};
 use crate::engine::{
-    api::start_point::MessageInfo,
     limits::HISTORY_YOUNG,
-    rooms::{
-        history::{
-            ledger::{Checkpoint, Ledger, undelivered::Undelivered},
-            link::{DataRequest, DataResponse, Link, Need, News},
-            numbers::{self, Interest},
-            query::{Found, Query, Want},
-            runs::RunId,
-            window::Window,
-        },
-        limits,
-        order::Order,
-        service::shared::Shared,
-    },
+    rooms::{order::Order, service::shared::Shared},
 };
 
 impl Recovery {
@@ -102,7 +95,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
             }
             Some(Query::Window {
                 window,
-                max_bytes: max_window_bytes.min(limits::HISTORY_SYNC_BYTES),
+                max_bytes: max_window_bytes.min(HISTORY_SYNC_BYTES),
                 only_unnumbered,
             })
         }
@@ -300,5 +293,5 @@ fn wanted_since(room: &Room, order: &Order, shared: &Shared) -> Steady {
     // Messages from before `horizon` are fetched only as history, or if their absence would be a loss.
     let is_chat = true;
     let age = if wants_history { shared.log.max_age(room, is_chat) } else { Duration::ZERO };
-    order.listening.horizon - millis(age.max(limits::GOSSIP_SPREAD_TIME))
+    order.listening.horizon - millis(age.max(GOSSIP_SPREAD_TIME))
 }

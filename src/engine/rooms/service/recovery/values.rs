@@ -1,23 +1,17 @@
 //! Fetches a room's retained values ahead of its past, when the
-//! [schedule](crate::engine::rooms::history::value_schedule) says so.
+//! [schedule](warren_history::value_schedule) says so.
 //!
 //! The request is an ordinary comparison by time, from a node that claims to keep no messages. The values that it
-//! brings are [early](crate::engine::rooms::history::Early). The neighbour sends no further past meanwhile.
+//! brings are [early](warren_history::Early). The neighbour sends no further past meanwhile.
 
 use std::time::Instant;
 
 use libp2p::PeerId;
+use warren_history::{Comparison, DataResponse, SWEEP_PATIENCE, Terms, Window};
 use warren_model::{Room, Timestamp, metrics::Recall};
 
 use super::{Recovery, WITHHELD_RETRY, is_withheld, own_terms};
-use crate::engine::rooms::{
-    history::{
-        link::DataResponse,
-        value_schedule::{Comparison, SWEEP_PATIENCE},
-        window::{Terms, Window},
-    },
-    service::{Context, shared::Shared},
-};
+use crate::engine::rooms::service::{Context, shared::Shared};
 
 impl Shared {
     /// Notes that a room's values have to be compared with a peer, if both of them want values.

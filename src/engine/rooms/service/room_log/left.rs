@@ -6,15 +6,13 @@
 
 use std::{mem, time::Instant};
 
+use warren_history::{Entry, Ledger};
 use warren_model::{Room, Timestamp, batch::Origin, features, limits::ROOMS};
 
 use super::RoomLog;
-use crate::engine::rooms::{
-    history::{Entry, ledger::Ledger},
-    service::{
-        clocks::Clocks,
-        privacy::{Privacy, decode_envelope},
-    },
+use crate::engine::rooms::service::{
+    clocks::Clocks,
+    privacy::{Privacy, decode_envelope},
 };
 
 /// The log's records of the rooms that this node is no longer in.

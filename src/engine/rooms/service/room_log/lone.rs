@@ -9,6 +9,7 @@
 use std::time::{Duration, Instant};
 
 use warren_base::mutex::Mutex;
+use warren_history::Entry;
 use warren_model::{
     Data, MessageId, Room, Version,
     batch::{Batch, Origin, Standing},
@@ -19,7 +20,7 @@ use warren_model::{
 };
 
 use super::RoomLog;
-use crate::engine::rooms::{history::Entry, service::clocks::Clocks};
+use crate::engine::rooms::service::clocks::Clocks;
 
 /// Maximum bytes of the retained values that a node wrote while it was alone in a room, and may have to
 /// repeat. The states of 500 devices fit.

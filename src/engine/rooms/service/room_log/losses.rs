@@ -2,16 +2,11 @@
 
 use std::{ops::Range, time::Instant};
 
+use warren_history::{Entry, Extent, Write};
 use warren_model::Room;
 
 use super::RoomLog;
-use crate::engine::rooms::{
-    history::{
-        Entry,
-        record::{Extent, Write},
-    },
-    limits::ORDER_PATIENCE,
-};
+use crate::engine::rooms::limits::ORDER_PATIENCE;
 
 impl RoomLog {
     /// Whether the disk has lost messages of a room, and could store them now.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use warren_history::{Entry, Found, History, LeafLinkStates, Query, Shortcuts, StoredMessage};
 use warren_model::{
     HistoryExtent, Keep, MessageId, Room, Timestamp,
     batch::{Batch, Origin},
@@ -17,15 +18,7 @@ use super::{LoggedRoom, OnFound, RoomLog, Step, store::Store};
 use crate::engine::{
     api::{Answer, AnswerSender, Refusal, reply},
     limits::HISTORY_YOUNG,
-    rooms::{
-        history::{
-            Entry, History,
-            ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
-            query::{Found, Query},
-            sieve::Shortcuts,
-        },
-        service::{Rooms, clocks::Clocks},
-    },
+    rooms::service::{Rooms, clocks::Clocks},
 };
 
 impl RoomLog {

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use warren_base::faults::{Kind, faults};
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{Query, QueueSpace, Want};
 use warren_model::{
     Room, Timestamp,
     cursor::{Author, author_of},
@@ -16,14 +17,7 @@ use warren_model::{
 };
 
 use super::RoomLog;
-use crate::engine::rooms::{
-    history::{
-        archive::QueueSpace,
-        query::{Query, Want},
-    },
-    limits,
-    service::clocks::Clocks,
-};
+use crate::engine::rooms::{limits, service::clocks::Clocks};
 
 /// The inputs of the latest clients that have queued messages in a room, the latest first.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 
 use libp2p::PeerId;
 use warren_base::faults::{Kind, faults};
+use warren_history::{Ended, Expiry, Readings, limits::GOSSIP_SPREAD_TIME};
 use warren_model::{
     Role, Room,
     batch::Batch,
@@ -16,14 +17,7 @@ use crate::{
     base::limits::HISTORY_AGE,
     engine::{
         api::roster::Device,
-        rooms::{
-            history::{
-                ledger::readings::{Expiry, Readings},
-                service::Ended,
-            },
-            limits::GOSSIP_SPREAD_TIME,
-            service::{clocks::Clocks, membership::Membership},
-        },
+        rooms::service::{clocks::Clocks, membership::Membership},
     },
 };
 

@@ -9,17 +9,11 @@ use std::mem;
 use async_channel::Receiver;
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{Entry, Ledger, Opened, Write};
 use warren_model::{Room, Timestamp, cursor::Author};
 
 use super::{RoomLog, store::PendingRestore};
-use crate::engine::rooms::{
-    history::{
-        Entry,
-        ledger::Ledger,
-        record::{Opened, Write},
-    },
-    service::{clocks::Clocks, membership::Membership},
-};
+use crate::engine::rooms::service::{clocks::Clocks, membership::Membership};
 
 impl RoomLog {
     /// Whether the history has a disk, and cannot write there.

@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use warren_gossip::internal::spans::SequenceNumber;
+use warren_history::{Checkpoint, End, Ended, Ledger, limits::GOSSIP_SPREAD_TIME};
 use warren_model::{
     Room, Timestamp,
     cursor::{Mark, Position},
@@ -19,12 +20,6 @@ use crate::engine::{
         start_point::{Present, StartPoint},
     },
     rooms::{
-        history::{
-            ledger::{Checkpoint, Ledger},
-            runs::End,
-            service::Ended,
-        },
-        limits::GOSSIP_SPREAD_TIME,
         order::Order,
         service::{clocks::Clocks, privacy::Privacy},
     },

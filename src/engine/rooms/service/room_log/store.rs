@@ -13,6 +13,11 @@ use warren_base::{
     flat::{FlatMap, FlatSet},
 };
 use warren_gossip::internal::{Router, TopicId, message_id, spans::Spans};
+use warren_history::{
+    Archive, ArchiveEvent, Counts, Database, Entry, History, Import, Ledger, Opened, Opener, Query, Storage,
+    StoredRoom, Write, disk,
+    limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
+};
 use warren_model::{
     Mask, Room, Timestamp,
     batch::{Appended, Origin},
@@ -28,17 +33,6 @@ use crate::{
         api::{Answer, Refusal, reply},
         rooms::{
             Settings,
-            history::{
-                Entry, History,
-                archive::{Archive, ArchiveEvent, Opener},
-                database::Database,
-                disk,
-                ledger::{Counts, Ledger},
-                limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
-                log::Storage,
-                query::Query,
-                record::{Import, Opened, StoredRoom, Write},
-            },
             private::Source,
             service::{
                 Context,

@@ -2,6 +2,7 @@
 //! messages wait for a receiver, and when they count as delivered.
 
 use warren_base::faults::{Kind, faults};
+use warren_history::{Ended, Entry, Ledger, Receipt, Undelivered};
 use warren_model::{
     Room, Timestamp,
     cursor::author_of,
@@ -11,15 +12,7 @@ use warren_model::{
 use super::{RoomLog, queue::Inputs};
 use crate::engine::{
     limits::HISTORY_YOUNG,
-    rooms::{
-        history::{
-            Entry,
-            ledger::{Ledger, undelivered::Undelivered},
-            receipt::Receipt,
-            service::Ended,
-        },
-        service::{clocks::Clocks, membership::Membership},
-    },
+    rooms::service::{clocks::Clocks, membership::Membership},
 };
 
 impl RoomLog {

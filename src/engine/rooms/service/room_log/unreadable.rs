@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use warren_base::faults::{Kind, faults};
+use warren_history::Unreadable;
 use warren_model::{
     Room,
     dating::{Steady, millis},
@@ -10,7 +11,6 @@ use warren_model::{
 };
 
 use super::RoomLog;
-use crate::engine::rooms::history::ledger::unreadable::Unreadable;
 
 /// Minimum time for which an unreadable message is remembered. A neighbour repeats a retained one only in an
 /// exchange, and those of an idle room are hours apart.

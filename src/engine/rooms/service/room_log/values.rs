@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use warren_history::{Early, Entry, Storage, Write};
 use warren_model::{
     Room,
     batch::Batch,
@@ -9,7 +10,6 @@ use warren_model::{
 };
 
 use super::{LogEvent, RoomLog};
-use crate::engine::rooms::history::{Early, Entry, log::Storage, record::Write};
 
 /// While the memory of the process is full, retained values that the disk has get a quarter of their usual
 /// memory.

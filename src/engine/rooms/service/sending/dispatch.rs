@@ -6,6 +6,7 @@
 
 use async_channel::Sender;
 use warren_gossip::internal::{Router, message_id};
+use warren_history::Entry;
 use warren_model::{
     Content, Room, Timestamp,
     batch::{Batch, Origin},
@@ -20,7 +21,6 @@ use crate::{
     engine::{
         api::{Answer, Event, EventBus, OutboxMessage, OutboxState, Refusal, reply},
         rooms::{
-            history::Entry,
             outbox::{Destination, RoomQueue, Sent, Unsent},
             private::{Access, Source},
             service::{

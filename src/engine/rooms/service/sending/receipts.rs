@@ -11,13 +11,13 @@
 
 use libp2p::PeerId;
 use warren_gossip::internal::{Router, message_id, spans::Span};
+use warren_history::{Ended, Receipt, Sweep, numbers};
 use warren_model::{Room, Timestamp, cursor::author_of};
 
 use super::{Sending, dispatch::finish_message};
 use crate::engine::{
     api::{EventBus, OutboxState},
     rooms::{
-        history::{exchange::Ended, numbers, receipt::Receipt, sweep::Sweep},
         outbox::{Outbox, Sent, limits},
         service::shared::Shared,
     },

@@ -2,6 +2,7 @@
 //! For any other message, this node publishes a correction, which carries the replacement.
 
 use async_channel::Sender;
+use warren_history::limits::HISTORY_PACE;
 use warren_model::{
     Content, DELETION_TEXT, EDIT_TEXT, MessageRef, Room,
     batch::Batch,
@@ -97,7 +98,7 @@ impl Sending {
         // Comparing histories gives the keeper the replacement, so that members who come later get the
         // replacement together with the message.
         if shared.membership.has_keeper(room) {
-            shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+            shared.compare_room(room, shared.clocks.now() + HISTORY_PACE);
         }
     }
 

@@ -12,6 +12,7 @@
 use async_channel::{Receiver, TryRecvError};
 use libp2p::identity::Keypair;
 use warren_gossip::internal::{message_id, spans::SequenceNumber};
+use warren_history::{Moment, limits::HISTORY_PACE};
 use warren_model::{
     Content, Data, Room, Timestamp, Version,
     batch::Origin,
@@ -26,11 +27,7 @@ use warren_model::{
 use super::{NO_CLIENT, Sending};
 use crate::engine::{
     api::{Answer, Refusal},
-    rooms::{
-        history::ledger::link_progress::Moment,
-        limits,
-        service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
-    },
+    rooms::service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
 };
 
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
@@ -216,7 +213,7 @@ impl Sending {
         for (body, sealed) in envelopes {
             let (publisher, target) = self.target(room, shared)?;
             if !has_same_key || publisher.hand_over(&target, &sealed, &body, cx).is_err() {
-                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+                shared.compare_room(room, shared.clocks.now() + HISTORY_PACE);
             }
             self.on_sent(
                 room,
