@@ -55,10 +55,7 @@ pub mod limits {
             peering::limits::{
                 CANDIDATE_DIALS, CANDIDATES, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
             },
-            rooms::{
-                limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
-                private::limits::PRIVATE_MEMBERS,
-            },
+            rooms::limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
             settings::limits::MQTT_USERS_BYTES,
             transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
         },
@@ -81,6 +78,7 @@ pub mod limits {
         relay::limits::CONNECTIONS,
         transport::limits::{QUIC_KEEP_ALIVE, QUIC_STREAM_WINDOW, TCP_UNACKED},
     };
+    pub use warren_private::limits::PRIVATE_MEMBERS;
 }
 
 pub mod members {
@@ -88,6 +86,6 @@ pub mod members {
 }
 
 pub mod private {
-    pub use crate::engine::rooms::private::{Access, Change, Frame, Identity, Source, stored_rooms};
     pub use warren_model::Secret;
+    pub use warren_private::{Access, Change, Frame, Identity, Source, stored_rooms};
 }

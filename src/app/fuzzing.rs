@@ -34,7 +34,7 @@ pub const BACKUP: Target = Target(&[(backup::fuzzing::read, backup::fuzzing::sam
 /// Streams of gossipsub, with receipts, notes and records.
 pub const GOSSIP: Target = Target(&[
     (gossip::fuzzing::streams, gossip::fuzzing::samples),
-    (rooms::private::abridging::fuzzing::records, rooms::private::abridging::fuzzing::samples),
+    (warren_private::fuzzing::abridging::records, warren_private::fuzzing::abridging::samples),
 ]);
 
 /// The responses of name servers, gateways, proxies, the kernel and the machines of the local network.
@@ -89,8 +89,8 @@ pub const PEERS: Target = Target(&[
 pub const ROOMS: Target = Target(&[
     (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
     (warren_history::fuzzing::stream, warren_history::fuzzing::samples),
-    (rooms::private::fuzzing::theft, rooms::private::fuzzing::thefts),
-    (rooms::private::fuzzing::word, rooms::private::fuzzing::words),
+    (warren_private::fuzzing::theft, warren_private::fuzzing::thefts),
+    (warren_private::fuzzing::word, warren_private::fuzzing::words),
     (warren_history::fuzzing::numbered::part, warren_history::fuzzing::numbered::parts),
 ]);
 
@@ -112,7 +112,7 @@ pub const STATE: Target = Target(&[
     (rooms::fuzzing::stored::ending, rooms::fuzzing::stored::endings),
     (crate::engine::leaves::fuzzing::file, crate::engine::leaves::fuzzing::files),
     (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
-    (rooms::private::fuzzing::file::read, rooms::private::fuzzing::file::samples),
+    (warren_private::fuzzing::file::read, warren_private::fuzzing::file::samples),
     (system::address_book, system::address_books),
     (crate::engine::tunnels::forwards::fuzzing::file, crate::engine::tunnels::forwards::fuzzing::files),
     (transfers::fuzzing::stored::read, transfers::fuzzing::stored::samples),

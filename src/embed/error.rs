@@ -3,6 +3,7 @@
 use std::{fmt, io};
 
 use warren_model::{MuteError, features::Feature, redaction::hide_secrets};
+use warren_private::PrivateError;
 
 use super::Gap;
 use crate::engine::{api::Refusal, settings::ConfigError, state_dir::NoKey};
@@ -155,7 +156,7 @@ impl From<Error> for io::Error {
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         let kind = match &refusal {
-            Refusal::Closed(room) => {
+            Refusal::Private(PrivateError::Closed(room)) => {
                 let why = format!("the private room '{room}' is not open yet: no member was reached");
                 return Error::new(ErrorKind::NoMembers, why);
             }
@@ -165,20 +166,20 @@ impl From<Refusal> for Error {
             Refusal::NoPeers(_) => ErrorKind::NoMembers,
             Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => ErrorKind::NotInRoom,
             Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
-            Refusal::TooManyRooms | Refusal::TooManyInvitations => ErrorKind::Limit,
+            Refusal::TooManyRooms | Refusal::Private(PrivateError::TooManyInvitations) => ErrorKind::Limit,
             Refusal::EmptyText
             | Refusal::RecoveryCode
             | Refusal::Dial { .. }
             | Refusal::PeerName(_)
             | Refusal::Mute(MuteError::Name(_))
             | Refusal::Itself(_)
-            | Refusal::NotPrivate(_)
+            | Refusal::Private(PrivateError::NotPrivate(_))
             | Refusal::NotAMember(_) => ErrorKind::Invalid,
-            Refusal::NameTaken(_) => ErrorKind::InUse,
-            Refusal::NotAdmitted(_)
+            Refusal::Private(PrivateError::NameTaken(_)) => ErrorKind::InUse,
+            Refusal::Private(PrivateError::NotAdmitted(_))
             | Refusal::Withheld { .. }
-            | Refusal::NotOwner(_)
-            | Refusal::Expired(_)
+            | Refusal::Private(PrivateError::NotOwner(_))
+            | Refusal::Private(PrivateError::Expired(_))
             | Refusal::IsOwner(_) => ErrorKind::Denied,
             Refusal::Undelivered(_) | Refusal::NoPayload(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,

@@ -17,6 +17,7 @@ use libp2p::PeerId;
 use warren_base::delay::Delay;
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{self as model, Content, Data, PeerName, Role, features, roster_name::RosterName};
+use warren_private::PrivateError;
 
 use super::{
     Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
@@ -329,7 +330,7 @@ impl Room {
             self.add_unconfirmed(count as u32);
             sent += count;
             if let Some(refusal) = refusal
-                && !matches!(*refusal, Refusal::NoPeers(_) | Refusal::Closed(_))
+                && !matches!(*refusal, Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_)))
             {
                 return Err(Error::from(*refusal).after_sending(sent));
             }
@@ -364,7 +365,9 @@ impl Room {
             let command = Command::Send { room: Some(self.id()), content: content.clone() };
             match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
                 Ok(_) => break,
-                Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
+                Err(Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_)))
+                    if began.elapsed() < self.patience =>
+                {
                     // Each attempt with a large payload keeps the node busy, so the pause grows with the
                     // duration of the attempt.
                     let pause = limits::PUBLISH_RETRY + 2 * attempt_began.elapsed();
@@ -390,7 +393,7 @@ impl Room {
     ) -> Result<Invitation> {
         self.check_joined()?;
         if role.is_some() && !self.is_private {
-            return Err(Refusal::NotPrivate(self.id()).into());
+            return Err(Refusal::from(PrivateError::NotPrivate(self.id())).into());
         }
         Ok(Invitation::new(self.handle().invite(self.id(), role, name, Default::default()).await?))
     }
@@ -446,7 +449,7 @@ impl Warren {
         let name = model::Room::read(name.as_ref()).map_err(Error::invalid)?;
         let client = self.new_client();
         if client.has_private_room(name.clone()).await? {
-            return Err(Refusal::NameTaken(name).into());
+            return Err(Refusal::from(PrivateError::NameTaken(name)).into());
         }
         Ok(self.joined(client.join(name).await?))
     }

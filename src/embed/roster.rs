@@ -11,7 +11,7 @@ use warren_model::{self as model, Nick, PeerName, features, invitation::terms::T
 use super::{Error, Invitation, Result, Room};
 use crate::engine::api::{
     Command, Refusal,
-    roster::{self, CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
+    roster::{CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
 };
 
 /// The list of who may read a private room, as far as this node knows, from [`Room::roster`].
@@ -25,11 +25,11 @@ pub struct Roster {
 
 /// A node in a [`Roster`].
 #[derive(Clone, Debug)]
-pub struct Device(roster::Device);
+pub struct Device(warren_private::Device);
 
 /// An invitation in a [`Roster`] that still admits its holder.
 #[derive(Clone, Debug)]
-pub struct OpenInvitation(roster::OpenInvitation);
+pub struct OpenInvitation(warren_private::OpenInvitation);
 
 /// The role of a node in a private room, which determines its permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

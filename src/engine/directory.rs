@@ -29,16 +29,15 @@ mod seen;
 mod spelling;
 
 use libp2p::PeerId;
+use warren_private::PrivateError;
 
 use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::seen::{Seen, SeenPeer};
 use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features, naming::Naming};
+use warren_private::{Device, Roster};
 
 use crate::engine::{
-    api::{
-        Refusal,
-        roster::{Device, LeafState, Roster},
-    },
+    api::{Refusal, roster::LeafState},
     rooms::Rooms,
     settings::contacts::ContactList,
 };
@@ -147,9 +146,10 @@ impl<'a> Directory<'a> {
     pub(crate) fn waiting_device(&self, name: &PeerName, room: Option<&Room>) -> Result<FoundLeaf, Refusal> {
         let Some(device) = leaves::find(self.leaves.all(self.rooms), name, room, &[LeafState::Waiting])?
         else {
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "no device '{name}' waits; 'warren members' lists those that do"
-            )));
+            ))
+            .into());
         };
         self.check_spelling(name, &[device.peer])?;
         Ok(device)
@@ -658,6 +658,9 @@ mod tests {
         let directory = Directory::new(&rooms, &NoLeaves, &mut seen);
         assert_eq!(directory.peer_to_mute(&name("bob")), Ok(bob));
         assert_eq!(directory.peer_to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
-        assert_eq!(directory.devices_to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));
+        assert_eq!(
+            directory.devices_to_remove(&den, &name("bob")),
+            Err(Refusal::from(PrivateError::NotPrivate(den)))
+        );
     }
 }

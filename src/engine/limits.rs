@@ -78,10 +78,6 @@ pub(crate) const MAIL_CONTACTS: usize = 256;
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
 pub(crate) const MAILBOX_OWNERS: usize = 8;
 
-/// Maximum number of open invitations and keepers of a private room. A keeper stores the room's history but
-/// cannot read it.
-pub(crate) const PRIVATE_INVITATIONS: usize = 64;
-
 /// Maximum size of a transferred file: 1 PiB, which a JSON number still represents exactly.
 pub const FILE_BYTES: u64 = 1 << 50;
 

@@ -20,7 +20,6 @@ pub(crate) mod noted_names;
 pub(crate) mod order;
 mod outbox;
 pub(crate) mod plain;
-pub(crate) mod private;
 pub(crate) mod replay;
 mod service;
 mod settings;
@@ -34,6 +33,3 @@ pub(crate) use self::{
     },
     settings::Settings,
 };
-
-#[cfg(test)]
-mod tests;

@@ -26,6 +26,7 @@ pub(super) mod value;
 use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
+use warren_private::PrivateError;
 
 pub(super) use self::fields::{Fields, quote, value};
 pub(super) use self::lines::{encode_messages, messages_of, push_with_positions};
@@ -539,7 +540,10 @@ fn direction(inbound: bool) -> &'static str {
 
 fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
     Object::continued(error(Some(name), id, code(why), &why.to_string()))
-        .flag_if("opening", features::PRIVATE.is_built && matches!(why, Refusal::Closed(_)))
+        .flag_if(
+            "opening",
+            features::PRIVATE.is_built && matches!(why, Refusal::Private(PrivateError::Closed(_))),
+        )
         .flag_if("unsent", matches!(why, Refusal::Stopping))
 }
 
@@ -548,7 +552,7 @@ fn code(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoPeers(_) => "no_peers",
         Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => "not_in_room",
-        Refusal::TooManyRooms => "too_many_rooms",
+        Refusal::TooManyRooms | Refusal::Private(PrivateError::TooManyRooms) => "too_many_rooms",
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",
         Refusal::NotWaiting(_) => "not_waiting",
@@ -571,19 +575,21 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Publish(_) => "publish",
         Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",
-        Refusal::NameTaken(_) => "name_taken",
-        Refusal::NotPrivate(_)
+        Refusal::Private(PrivateError::NameTaken(_)) => "name_taken",
+        Refusal::Private(PrivateError::NotPrivate(_) | PrivateError::Denied(_))
         | Refusal::NoPublicRooms(_)
         | Refusal::NewPublicRoom { .. }
         | Refusal::PlainOnly
-        | Refusal::LeafName(_)
-        | Refusal::Private(_) => "private",
-        Refusal::Closed(_) | Refusal::NotAdmitted(_) | Refusal::Withheld { .. } => "closed",
+        | Refusal::LeafName(_) => "private",
+        Refusal::Private(PrivateError::Closed(_) | PrivateError::NotAdmitted(_))
+        | Refusal::Withheld { .. } => "closed",
         Refusal::NotBuilt(_) => "not_built",
-        Refusal::NotOwner(_) | Refusal::GrantsPermissions(_) | Refusal::LocalOnly => "not_owner",
-        Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
+        Refusal::Private(PrivateError::NotOwner(_)) | Refusal::GrantsPermissions(_) | Refusal::LocalOnly => {
+            "not_owner"
+        }
+        Refusal::Private(PrivateError::Expired(_) | PrivateError::TooManyInvitations) => "invitation",
         Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
-        Refusal::NotStored(_) => "not_stored",
+        Refusal::NotStored(_) | Refusal::Private(PrivateError::NotStored(_)) => "not_stored",
         Refusal::Mainline(_) => "mainline",
         Refusal::Ended | Refusal::Stopping | Refusal::WrongAnswer => "ended",
     }

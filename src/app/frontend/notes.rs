@@ -2,12 +2,13 @@
 //! a private room's roster. All frontends show them unchanged.
 
 use warren_model::{Nick, Role, invitation::terms::InvitationId};
+use warren_private::{Device, OpenInvitation, Roster};
 
 use crate::engine::api::{
     Holder,
     roster::{
-        Device, DroppedCommands, IssuedInvitation, LeafAccess, OpenInvitation, OtherRoom, Removal,
-        RemovalEffects, Roster, RosterAnswer, RosterChange,
+        DroppedCommands, IssuedInvitation, LeafAccess, OtherRoom, Removal, RemovalEffects, RosterAnswer,
+        RosterChange,
     },
 };
 

@@ -29,6 +29,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::future::LocalBoxFuture;
 use smol::future;
+use warren_private::PrivateError;
 
 use self::{
     input::{Input, Source},
@@ -485,7 +486,7 @@ fn apply_answer(
 /// `current`: the next lines are meant for it, and must not go to the previous room.
 fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) {
     if let Refusal::NotStored(_)
-    | Refusal::NotAdmitted(_)
+    | Refusal::Private(PrivateError::NotAdmitted(_))
     | Refusal::Withheld { .. }
     | Refusal::NoPublicRooms(_) = refusal
         && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) =

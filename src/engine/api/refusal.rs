@@ -5,6 +5,7 @@ use warren_model::{
     MuteError, PeerNameError, Room,
     limits::{ROOMS, TEXT_BYTES},
 };
+use warren_private::PrivateError;
 
 use crate::engine::limits;
 
@@ -93,14 +94,6 @@ pub(crate) enum Refusal {
     /// The configuration could not be reloaded.
     #[error("not reloaded: {0}")]
     Reload(String),
-    /// The node already has a different room of this name.
-    #[error(
-        "'{0}' is another room here already; delete that one with 'warren leave --delete', or choose another name, \
-         which an invitation has behind 'warren:'"
-    )]
-    NameTaken(Room),
-    #[error("'{0}' is not a private room")]
-    NotPrivate(Room),
     #[error(
         "'{0}' is not a private room of this node, and --no-public-rooms is set or the command has privateOnly; \
          check the name and the state directory, give the room's invitation, or create it with \
@@ -123,27 +116,12 @@ pub(crate) enum Refusal {
         doubt(blank_file.as_deref())
     )]
     Withheld { room: Room, blank_file: Option<String> },
-    /// The node cannot read this private room at present.
-    #[error(
-        "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
-    )]
-    Closed(Room),
-    /// The node cannot take part in a room in the way that the command needs. The text says why.
-    #[error("{0}")]
-    NotAdmitted(String),
-    /// The command needs an owner of a room. The text names the room.
-    #[error("{0}")]
-    NotOwner(String),
     /// A remote client may not invite to this room or join it, because its members have permissions at this
     /// node.
     #[error(
         "members of '{0}' have permissions on the node's machine; do this there, with 'warren invite' or 'warren join'"
     )]
     GrantsPermissions(Room),
-    #[error("the invitation to '{0}' has expired; ask for a new one, or check the clocks at both ends")]
-    Expired(Room),
-    #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
-    TooManyInvitations,
     /// The peer is not one of the room's other members.
     #[error("{0} is no member of the room, or this node itself")]
     NotAMember(PeerId),
@@ -158,8 +136,8 @@ pub(crate) enum Refusal {
     /// The command needs a private room, but the node runs with `--plain`.
     #[error("there are no private rooms with --plain")]
     PlainOnly,
-    #[error("the private room cannot be changed: {0}")]
-    Private(String),
+    #[error("{0}")]
+    Private(PrivateError),
     /// A leaf cannot get this name. The text says why.
     #[error("{0}")]
     LeafName(String),
@@ -193,6 +171,16 @@ impl Refusal {
 
     /// A [`Refusal::Mail`] whose text ends like this is temporary. All others are permanent.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
+}
+
+impl From<PrivateError> for Refusal {
+    fn from(error: PrivateError) -> Self {
+        match error {
+            PrivateError::NotStored(why) => Self::NotStored(why),
+            PrivateError::TooManyRooms => Self::TooManyRooms,
+            error => Self::Private(error),
+        }
+    }
 }
 
 /// Returns the sentence that follows the refusal of a name, which may be a misspelling of the room `meant`.

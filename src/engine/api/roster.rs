@@ -10,48 +10,11 @@ use warren_model::{
     invitation::terms::{InvitationId, Terms},
     label,
     recovery_code::RecoveryCode,
-    roster_name::{RosterName, are_alike},
+    roster_name::RosterName,
 };
+use warren_private::{Device, OpenInvitation, Roster};
 
 use super::{Holder, Refusal, devices::DeviceFault};
-
-#[derive(Clone, Debug)]
-pub(crate) struct Roster {
-    pub(crate) room: Room,
-    /// The devices, including removed ones.
-    pub(crate) devices: Vec<Device>,
-    /// The open invitations, including those for keepers, which never close by themselves.
-    pub(crate) invitations: Vec<OpenInvitation>,
-    /// Whether the room has a recovery code.
-    pub(crate) has_recovery_code: bool,
-    /// Whether this node stores the recovery code, since no user has fetched it yet.
-    pub(crate) has_waiting_code: bool,
-    pub(crate) recovery_key: Option<RecoveryKey>,
-    /// Why this node currently does not write in the room.
-    pub(crate) trouble: Option<String>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct Device {
-    pub(crate) peer: PeerId,
-    pub(crate) name: Option<RosterName>,
-    /// The device's nickname when this node last heard from it.
-    pub(crate) nick: Option<Nick>,
-    /// The device's role. A keeper is in the list only once it has shown its invitation to this node.
-    pub(crate) role: Role,
-    pub(crate) is_removed: bool,
-    /// Whether the device stays unlisted, and is a member only while it runs and its invitation is open.
-    pub(crate) is_ephemeral: bool,
-    /// Whether the device is this node itself.
-    pub(crate) is_local: bool,
-    pub(crate) is_online: bool,
-    /// When this node last heard from the device, in seconds since 1970.
-    pub(crate) last_seen: Option<u32>,
-    /// The device's version of warren.
-    pub(crate) version: Option<String>,
-    /// The number of the device's messages that no other member had, as of its latest announcement.
-    pub(crate) backlog: Option<u64>,
-}
 
 /// The leaves whose hub this node is in a room, sorted by name, and the open invitations for leaves.
 #[derive(Clone, Debug, Default)]
@@ -93,48 +56,6 @@ pub(crate) enum LeafState {
     Removed,
 }
 
-impl Roster {
-    /// Whether a word looks like a given name, or like the nickname of a present member.
-    pub(crate) fn has_name(&self, word: &str) -> bool {
-        let present = self.devices.iter().filter(|device| !device.is_removed);
-        self.has_given_name(word)
-            || present.filter_map(|device| device.nick.as_ref()).any(|nick| are_alike(nick.as_str(), word))
-    }
-
-    /// Whether a word looks like either part of a roster name, `PERSON/DEVICE`, of a present member or of an
-    /// open invitation.
-    pub(crate) fn has_given_name(&self, word: &str) -> bool {
-        let present = self.devices.iter().filter(|device| !device.is_removed).map(|device| &device.name);
-        let invited = self.invitations.iter().map(|invitation| &invitation.name);
-        let names = present.chain(invited).flatten();
-        names.flat_map(|name| name.whole().as_str().split('/')).any(|part| are_alike(part, word))
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct OpenInvitation {
-    pub(crate) id: InvitationId,
-    /// Whether the invitation closes when it has admitted one device.
-    pub(crate) is_once: bool,
-    /// Whether its holders stay unlisted, and are members only while they run and the invitation is open.
-    pub(crate) is_ephemeral: bool,
-    pub(crate) role: Role,
-    /// The roster name for devices that join by the invitation. For leaves, it is their group.
-    pub(crate) name: Option<RosterName>,
-    /// In seconds since 1970.
-    pub(crate) expires: Option<u32>,
-}
-
-/// The public key of a room's recovery code. Besides the devices and the invitations, it is the only
-/// recipient for which the room's key is encrypted.
-#[derive(Clone, Debug)]
-pub(crate) struct RecoveryKey {
-    /// The X25519 public key to which the room's key is sealed.
-    pub(crate) key: Vec<u8>,
-    /// Whether signatures that this node trusts show that the key belongs to the recovery code.
-    pub(crate) is_verified: bool,
-}
-
 /// Reports that the owners of a private room have changed, or that its recovery code was used.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnersChanged {
@@ -161,13 +82,6 @@ impl OwnersChanged {
             }
         }
         OwnersChanged { room, added, removed, is_recovery, message }
-    }
-}
-
-impl Device {
-    pub(crate) fn label(&self) -> String {
-        let name = self.name.as_ref().map_or("", |name| name.whole().as_str());
-        label::device(&self.peer, name, self.nick.as_ref().map_or("", Nick::as_str))
     }
 }
 

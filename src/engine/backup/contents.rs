@@ -8,12 +8,13 @@ use std::path::Path;
 use libp2p::PeerId;
 use warren_base::{store, text_input};
 use warren_model::{Room, features, identity};
+use warren_private as private;
 use zeroize::Zeroizing;
 
 use super::names;
 use crate::{
     base::files::exceptions::printable,
-    engine::{direct, rooms::private, settings::contacts::ContactList},
+    engine::{direct, settings::contacts::ContactList},
 };
 
 /// Maximum number of bytes of a file that are buffered for the summary. The largest file that the summary

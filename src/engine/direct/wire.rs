@@ -26,8 +26,7 @@ use warren_model::{
     envelope::{self, Body, Envelope, Header},
 };
 use warren_net::internal::scope::peer_of;
-
-use crate::engine::rooms::private::sealed;
+use warren_private::sealed;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
 

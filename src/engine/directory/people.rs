@@ -10,9 +10,9 @@ use warren_model::{
     Nick, PeerName, PeerNameError,
     roster_name::{RosterName, are_alike},
 };
+use warren_private::{Device, Roster};
 
 use super::Seen;
-use crate::engine::api::roster::{Device, Roster};
 
 /// Returns the devices that a word means in all rosters together: one device, or those of a person. The
 /// result is empty if no roster has that name.

@@ -2,13 +2,11 @@
 
 use libp2p::PeerId;
 use warren_model::{MuteError, Nick, PeerName, PeerNameError, Role, grantee::Grantee};
+use warren_private::Roster;
 
 use super::{Directory, PeerSet, people};
 use crate::engine::{
-    api::{
-        Refusal,
-        roster::{LeafState, Roster},
-    },
+    api::{Refusal, roster::LeafState},
     settings::contacts::ContactList,
 };
 

@@ -22,6 +22,7 @@ use warren_model::{
     label, leaf,
     roster_name::RosterName,
 };
+use warren_private::{OpenInvitation, PrivateError, invitation_id};
 
 use super::{
     links::{LinkOutput, Links, fault_subject},
@@ -35,10 +36,10 @@ use crate::{
         api::{
             Refusal,
             devices::DeviceFault,
-            roster::{DroppedCommands, Fleet, LeafDevice, LeafState, OpenInvitation},
+            roster::{DroppedCommands, Fleet, LeafDevice, LeafState},
         },
         directory::leaves::{FoundLeaf, LeafList},
-        rooms::{FarEnd, Rooms, private::invitation_id},
+        rooms::{FarEnd, Rooms},
     },
 };
 
@@ -147,7 +148,7 @@ impl Hub {
 
     /// Fails while the file of leaves cannot be read. A change would be lost when the file is readable again.
     pub(crate) fn check_file(&self) -> Result<(), Refusal> {
-        self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))
+        self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::from(PrivateError::Denied(why))))
     }
 
     /// Handles a caller's greeting, and returns this hub's greeting and the new link.
@@ -290,8 +291,9 @@ impl Hub {
     ) -> Result<Secret, Refusal> {
         self.check_file()?;
         let seed = random::bytes().ok().and_then(|nonce| self.seed(room, &nonce, rooms));
-        let seed = seed
-            .ok_or_else(|| Refusal::Private("this node cannot derive the secret of an invitation".into()))?;
+        let seed = seed.ok_or_else(|| {
+            PrivateError::Denied("this node cannot derive the secret of an invitation".into())
+        })?;
         self.add_invitation(room, group, seed, Some(terms), rooms)
     }
 
@@ -337,16 +339,16 @@ impl Hub {
         secret.lifetime = terms.lifetime;
         let new = LeafInvitation {
             fleet: rooms.membership().privacy().meeting_point(room),
-            id: invitation_id(&secret).map_err(|e| Refusal::Private(e.to_string()))?,
+            id: invitation_id(&secret).map_err(|e| PrivateError::Denied(e.to_string()))?,
             group,
             is_open,
             is_once: terms.is_once,
             hash: registry::hash_of(&seed),
             expires: secret.expires(),
         };
-        self.registry
-            .add_invitation(new, unix_seconds(rooms))
-            .ok_or_else(|| Refusal::Private("too many invitations of leaves are open; revoke some".into()))?;
+        self.registry.add_invitation(new, unix_seconds(rooms)).ok_or_else(|| {
+            PrivateError::Denied("too many invitations of leaves are open; revoke some".into())
+        })?;
         Ok(secret)
     }
 
@@ -375,9 +377,10 @@ impl Hub {
         let fleet = rooms.membership().privacy().meeting_point(room);
         for part in name.whole().as_str().split('/').filter(|part| !roster.has_given_name(part)) {
             if let Some(twin) = self.look_alike_label(part, &fleet) {
-                return Err(Refusal::Private(format!(
+                return Err(PrivateError::Denied(format!(
                     "'{part}' looks like the leaf {twin}; choose another name, or remove that leaf first"
-                )));
+                ))
+                .into());
             }
         }
         Ok(())
@@ -447,7 +450,7 @@ impl Hub {
     ) -> Result<Renaming, Refusal> {
         self.check_file()?;
         let Some(mut new) = self.registry.enrolled_leaf(&leaf.peer).cloned() else {
-            return Err(Refusal::Private(format!("'{}' is no leaf of this node", leaf.name)));
+            return Err(PrivateError::Denied(format!("'{}' is no leaf of this node", leaf.name)).into());
         };
         let own_name = name.whole().as_str().rsplit('/').next().unwrap_or_default();
         let Some(own_name) = own_name.parse::<Nick>().ok().filter(|name| leaf::is_name(name.as_str())) else {
@@ -523,31 +526,32 @@ impl Hub {
         let named_at = self.registry.next_named_at(unix_seconds(rooms));
         let new = Enrolment { named_at, ..applicant.enrolment.clone() };
         if rooms.roster(&room)?.has_name(new.name.as_str()) {
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "a member is called '{}' by now, or looks like it; give the device another --nick",
                 new.name
-            )));
+            ))
+            .into());
         }
         let replaced = self.registry.leaves_replaced_by(&new);
         if replaced.is_empty()
             && let Some(twin) = self.look_alike_label(new.name.as_str(), &new.fleet)
         {
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "'{}' looks like the leaf {twin}; rename or remove that leaf first, or give the device another --nick",
                 new.name
-            )));
+            )).into());
         }
         if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "the leaf {} is online, and the device would replace it for good; to keep both, rename that leaf or start the \
                  device with another --nick; to replace it, give --force",
                 label::device(old, new.name.as_str(), "")
-            )));
+            )).into());
         }
         let far_end = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
         let dropped_commands =
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
-        self.registry.enrol(peer, new).map_err(|e| Refusal::Private(e.to_string()))?;
+        self.registry.enrol(peer, new).map_err(|e| PrivateError::Denied(e.to_string()))?;
         // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
         let now = unix_seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()

@@ -17,9 +17,9 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::{base64, faults::FaultList, store::StateFile, text_input};
 use warren_model::{Invitation, Nick, invitation::terms::InvitationId};
 use warren_net::internal::{limits::ADDRESS_BYTES, scope::peer_of};
+use warren_private::invitation_id;
 
 use super::{hub::REMOVAL_BYTES, limits};
-use crate::engine::rooms::private::invitation_id;
 
 /// Maximum number of addresses that a leaf stores besides those of its invitation. A hub with two transports
 /// and two IP versions has four, so this covers both locations of a hub that moves.

@@ -8,6 +8,7 @@ use std::{sync::Arc, time::SystemTime};
 use libp2p::PeerId;
 use warren_base::optional::Optional;
 use warren_model::{PeerName, Room, Timestamp, features, removed::REMOVED_DEVICES};
+use warren_private::PrivateError;
 
 use super::{
     Node,
@@ -123,5 +124,7 @@ impl Node {
 }
 
 pub(super) fn no_leaf(name: &PeerName) -> Refusal {
-    Refusal::Private(format!("'{name}' is no leaf of this node; 'warren members' lists those"))
+    Refusal::from(PrivateError::Denied(format!(
+        "'{name}' is no leaf of this node; 'warren members' lists those"
+    )))
 }

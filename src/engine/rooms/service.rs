@@ -65,6 +65,7 @@ use warren_model::{
     metrics::Metrics,
 };
 use warren_net::internal::protocols::{StreamEvent, Streams};
+use warren_private::Incoming;
 
 use self::{
     bridge::Outbound,
@@ -80,7 +81,7 @@ use self::{
     shared::Shared,
     stray_edits::StrayEdits,
 };
-use super::{Settings, clock::PersistentClock, limits, order::Order, private::Incoming, replay::Echoes};
+use super::{Settings, clock::PersistentClock, limits, order::Order, replay::Echoes};
 use crate::{
     base::logs,
     engine::api::{Departure, EventBus, Stats},

@@ -5,6 +5,7 @@ use std::path::Path;
 use libp2p::PeerId;
 use warren_base::faults::FaultList;
 use warren_model::{Keep, OfflineAfter, Room};
+use warren_private::PrivateSettings;
 
 use crate::engine::settings::name_notes::NameNotes;
 
@@ -36,8 +37,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) name_notes: NameNotes,
     /// Whether this node has the identity that the files belong to, and so may write them.
     pub(crate) owns_files: bool,
-    /// The file of the node's key, if the key is meant to be in the state directory. If that file cannot be
-    /// opened, changes to private rooms cannot be stored, and the error names the file.
+    /// See [`PrivateSettings::state_key`].
     pub(crate) state_key: Option<&'a Path>,
     /// Authors whose messages are ignored.
     pub(crate) deny: &'a [PeerId],
@@ -63,6 +63,19 @@ pub(crate) struct Settings<'a> {
     pub(crate) batch_texts: &'a [Room],
     /// The list in which the node reports its current problems.
     pub(crate) faults: FaultList,
+}
+
+impl Settings<'_> {
+    /// Returns the part that concerns private rooms.
+    pub(crate) fn private(&self) -> PrivateSettings<'_> {
+        PrivateSettings {
+            is_plain: self.plain,
+            file: self.private_file,
+            owns_file: self.owns_files,
+            state_key: self.state_key,
+            faults: self.faults.clone(),
+        }
+    }
 }
 
 #[cfg(test)]

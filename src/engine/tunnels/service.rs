@@ -33,6 +33,7 @@ use warren_net::internal::{
     protocols::{Caller, Protocol, StreamEvent, Streams},
     transport::{Carriers, Side},
 };
+use warren_private::PrivateError;
 
 use super::{
     access_log::AccessLog,
@@ -407,7 +408,7 @@ impl Tunnels {
             if let Grantee::Room(room) = grantee
                 && !rooms.is_private(room)
             {
-                return Err(Refusal::NotPrivate(room.clone()));
+                return Err(PrivateError::NotPrivate(room.clone()).into());
             }
         }
         for other in self.served.iter().filter(|other| other.service == service) {

@@ -4,6 +4,7 @@ use warren_model::{
     Invitation, Role, features,
     invitation::terms::{InvitationId, Terms},
 };
+use warren_private::invitation_id;
 
 use super::{
     roster,
@@ -15,12 +16,9 @@ use crate::{
         cli::{Group, Spec, Times},
         frontend::json::{BadLine, Fields, Reading, quote},
     },
-    engine::{
-        api::{
-            Command,
-            roster::{RosterCommand, if_private},
-        },
-        rooms::private::invitation_id,
+    engine::api::{
+        Command,
+        roster::{RosterCommand, if_private},
     },
 };
 

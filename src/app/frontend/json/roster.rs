@@ -2,13 +2,14 @@
 
 use libp2p::PeerId;
 use warren_model::{Role, features, label, roster_name::RosterName};
+use warren_private::{Device, OpenInvitation};
 
 use super::{Object, hex, value::string};
 use crate::{
     app::frontend::notes,
     engine::api::roster::{
-        Device, IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OpenInvitation, OtherRoom,
-        OwnersChanged, Removal, RosterAnswer, RosterChange,
+        IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, OwnersChanged, Removal,
+        RosterAnswer, RosterChange,
     },
 };
 

@@ -17,6 +17,7 @@ use warren_model::{
     Content, Room, Timestamp,
     cursor::{Cursor, Step},
 };
+use warren_private::PrivateError;
 
 use super::{
     Uptime,
@@ -370,7 +371,7 @@ impl RoomLink {
             Ok(None) => self.phase = Phase::Follow,
             Err(refusal) => {
                 let advice = match refusal {
-                    Refusal::NotPrivate(_) => {
+                    Refusal::Private(PrivateError::NotPrivate(_)) => {
                         "; make it one with 'warren invite --private', or give --mqtt-public"
                     }
                     _ => "",

@@ -29,6 +29,7 @@ use warren_base::{
     store::{self, StateFile},
 };
 use warren_model::features;
+use warren_private::sealed;
 
 use super::{
     broker::{Broker, HistoryKind},
@@ -38,7 +39,7 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::{files, limits::DISK_SILENCE, logs},
-    engine::{backup, node, rooms::private::sealed, settings::Config},
+    engine::{backup, node, settings::Config},
 };
 
 /// Interval between checks of whether a session file has become readable. A check does not touch the disk.

@@ -9,6 +9,7 @@ use std::time::Instant;
 use async_channel::Receiver;
 use warren_base::delay::Delay;
 use warren_model::{Content, Room};
+use warren_private::PrivateError;
 
 use super::{ScreenUpdate, advice, input::Input, pipe::Pipe};
 use crate::{
@@ -133,7 +134,7 @@ impl Sends {
 }
 
 fn lacks_member(result: &Result<Answer, Refusal>) -> bool {
-    matches!(result, Err(Refusal::NoPeers(_) | Refusal::Closed(_)))
+    matches!(result, Err(Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_))))
 }
 
 /// Records that the node has refused a line, and returns the text to show.

@@ -19,6 +19,7 @@ use warren_net::internal::{
     protocols::{Caller, frame},
     shares::Origin,
 };
+use warren_private::sealed;
 
 use super::{Effect, Exchange, Mail, Outcome, admit};
 use crate::{
@@ -31,7 +32,6 @@ use crate::{
             wire::{self, Request, Verdict},
         },
         directory::Directory,
-        rooms::private::sealed,
     },
 };
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
 use warren_model::{PeerName, Role, Room, features, grantee::Grantee, label};
+use warren_private::PrivateError;
 
 use super::{
     RoomServices,
@@ -179,7 +180,9 @@ impl RoomServices {
         rooms.retain(|room| membership.is_private(room) && !membership.privacy().is_keeper_of(room));
         match &scope.room {
             Some(room) if rooms.contains(room) => Ok(vec![room.clone()]),
-            Some(room) if membership.room_names().contains(room) => Err(Refusal::NotPrivate(room.clone())),
+            Some(room) if membership.room_names().contains(room) => {
+                Err(PrivateError::NotPrivate(room.clone()).into())
+            }
             Some(room) => Err(Refusal::NotInRoom(room.clone())),
             None if rooms.len() == 1 || !fleet.is_empty() || scope.device.is_some() => Ok(rooms),
             None if rooms.is_empty() => Err(Refusal::Tunnel(

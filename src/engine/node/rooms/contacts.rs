@@ -5,6 +5,7 @@ use warren_model::{
     PeerName, Room, Timestamp, features, grantee::Grantee, naming::Naming, removed::RemovedDevices,
     room_members::RoomMembers,
 };
+use warren_private::PrivateError;
 
 use super::{RoomServices, settings};
 use crate::engine::{
@@ -74,7 +75,7 @@ impl ContactHooks for RoomServices {
     fn check_room(&self, room: &Room) -> Result<(), Refusal> {
         let membership = self.rooms.membership();
         if !features::PAIRING.is_built || !membership.is_private(room) {
-            Err(Refusal::NotPrivate(room.clone()))
+            Err(PrivateError::NotPrivate(room.clone()).into())
         } else if membership.privacy().is_keeper_of(room) || membership.leaf(room).is_some() {
             Err(Refusal::Contact(format!(
                 "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give the \

@@ -14,6 +14,7 @@ use warren_model::{
     leaf::{self, LeafRoom},
 };
 use warren_net::internal::connections::table::ConnectionTable;
+use warren_private::Device;
 
 use super::leaf_links::LeafLinks;
 use crate::engine::{
@@ -21,7 +22,7 @@ use crate::engine::{
         Refusal, RoomLinks,
         boards::Announced,
         devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
-        roster::{Device, Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
+        roster::{Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
     },
     directory::leaves::{LeafEntry, LeafList},
     rooms::{Rooms, members::Members},

@@ -124,7 +124,7 @@ impl RoomServices {
         self.leaves.learn_hub_addresses(peer, &info.listen_addrs, node.connections.book.networks());
         self.leaves.admit_if_leaf(peer, node.swarm, &mut node.connections.book);
         let skips_discovery = self.leaves.skips_discovery(&peer, &self.rooms);
-        if info.protocols.contains(&rooms::private::PROTOCOL) && !skips_discovery {
+        if info.protocols.contains(&warren_private::PROTOCOL) && !skips_discovery {
             self.rooms.membership_mut().private_mut().on_peer(peer);
         }
         // The agent version of a warren changes with each start, so that the mesh can detect a restart.

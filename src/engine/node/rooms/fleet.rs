@@ -19,20 +19,21 @@ use warren_model::{
     leaf, limits, roster_name::RosterName,
 };
 use warren_net::internal::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of};
+use warren_private::{PrivateError, Roster, invitation_id};
 
 use super::RoomServices;
 use crate::engine::{
     api::{
         Answer, Refusal, after_writes, reply,
         roster::{
-            IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
-            RosterCommand, if_private,
+            IssuedInvitation, LeafAccess, LeafState, OtherRoom, RosterAnswer, RosterChange, RosterCommand,
+            if_private,
         },
     },
     directory::{Directory, leaves::FoundLeaf},
     leaves::{Approval, Leaves, Renaming, hub_of},
     node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
-    rooms::{Rooms, private::invitation_id},
+    rooms::Rooms,
     settings::Config,
     tunnels::limits::FLEET_NODES,
 };
@@ -149,9 +150,10 @@ impl RoomServices {
             return self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx));
         }
         if let Some(other) = self.other_leaf_room(room) {
-            return Err(Refusal::NotAdmitted(format!(
+            return Err(PrivateError::NotAdmitted(format!(
                 "this node is a leaf in '{other}' already; leave that room first"
-            )));
+            ))
+            .into());
         }
         match self.become_leaf(invitation, node) {
             // The leaf has lost the file that recorded its move: its history records a link to a hub. It must
@@ -187,7 +189,9 @@ impl RoomServices {
         let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
         let room = &invitation.room.clone();
         let hub = hub_of(&invitation).ok_or_else(|| {
-            Refusal::NotAdmitted("the invitation has no address of its hub; copy the whole line again".into())
+            Refusal::from(PrivateError::NotAdmitted(
+                "the invitation has no address of its hub; copy the whole line again".into(),
+            ))
         })?;
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
         let former_hub = leaves.leaf.hub().cloned();
@@ -197,9 +201,9 @@ impl RoomServices {
         if let Some(former_room) = &former_room
             && self.rooms.unshared_message_count(former_room) > 0
         {
-            return Err(Refusal::NotAdmitted(format!(
+            return Err(PrivateError::NotAdmitted(format!(
                 "messages still wait for the hub of '{former_room}'; let them arrive, or leave that room first"
-            )));
+            )).into());
         }
         // After a crash or the loss of a file, the room may exist without the record that it belongs to a
         // leaf. Such a room is adopted if it has no other member and no invitation.
@@ -213,10 +217,10 @@ impl RoomServices {
         let has_conflicting_room =
             membership.knows_private_room(room) && (!is_unshared || is_hub_but_no_leaf);
         if hub == membership.local() || has_conflicting_room {
-            return Err(Refusal::NameTaken(room.clone()));
+            return Err(PrivateError::NameTaken(room.clone()).into());
         }
         if let Some(why) = leaves.leaf.file().obstacle() {
-            return Err(Refusal::Private(why));
+            return Err(PrivateError::Denied(why).into());
         }
         let is_adopted = membership.knows_private_room(room) && !leaves.leaf.is_in(room);
         self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx))?;
@@ -228,7 +232,7 @@ impl RoomServices {
             && ledger.counts.length > 0
             && ledger.leaf_links.links.is_empty()
         {
-            return Err(Refusal::NameTaken(room.clone()));
+            return Err(PrivateError::NameTaken(room.clone()).into());
         }
         self.add_hub_contact(hub, former_hub.map(|(hub, _)| hub), node)?;
         if let Some(former_room) = former_room {
@@ -334,9 +338,10 @@ impl RoomServices {
         let is_only_leaf = self.leaves.is_only_leaf();
         let Ok((leaves, rooms)) = self.leaves_and_rooms() else { return Ok(None) };
         if room.map_or(is_only_leaf, |room| leaves.leaf.is_in(room)) {
-            return Err(Refusal::NotAdmitted(
+            return Err(PrivateError::NotAdmitted(
                 "this node is a leaf, and knows no members; run the command at its hub".into(),
-            ));
+            )
+            .into());
         }
         match command {
             RosterCommand::Revoke(id) => {
@@ -430,7 +435,7 @@ impl RoomServices {
             (addrs.is_empty(), "a hub needs an address; give --listen or --external"),
         ];
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
-            return Err(Refusal::Private(why.into()));
+            return Err(PrivateError::Denied(why.into()).into());
         }
         let (_, room_existed) = self.report_if_founded(
             &room,

@@ -14,6 +14,7 @@ use warren_model::{
     roster_name::RosterName,
 };
 use warren_net::internal::scope::{is_circuit, peer_of};
+use warren_private::{PrivateError, invitation_id};
 
 use super::{
     RoomServices,
@@ -34,7 +35,7 @@ use crate::{
             paired_rooms::Reply,
             parts::Parts,
         },
-        rooms::{Context, Intent, Rooms, private::invitation_id},
+        rooms::{Context, Intent, Rooms},
         settings::{Config, is_lobby},
     },
 };
@@ -43,7 +44,7 @@ use crate::{
 /// has to be private.
 pub(crate) fn join_hint(why: &Refusal) -> &'static str {
     match why {
-        Refusal::NotPrivate(_) if features::MQTT.is_built => {
+        Refusal::Private(PrivateError::NotPrivate(_)) if features::MQTT.is_built => {
             "; for MQTT, give its invitation, create it with 'warren invite --private' in place of --room, or give --mqtt-public"
         }
         _ => "",
@@ -236,7 +237,7 @@ impl RoomServices {
             Some((_, secret)) => self.in_rooms(node, |rooms, cx| {
                 let is_new = !rooms.membership().is_private(room);
                 let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
-                    if matches!(refusal, Refusal::Expired(_)) {
+                    if matches!(refusal, Refusal::Private(PrivateError::Expired(_))) {
                         rooms.membership_mut().admissions_mut().on_refused(room, secret);
                     }
                 })?;
@@ -250,9 +251,9 @@ impl RoomServices {
         };
         match result {
             Err(
-                why @ (Refusal::Expired(_)
-                | Refusal::NameTaken(_)
-                | Refusal::NotAdmitted(_)
+                why @ (Refusal::Private(PrivateError::Expired(_))
+                | Refusal::Private(PrivateError::NameTaken(_))
+                | Refusal::Private(PrivateError::NotAdmitted(_))
                 | Refusal::Withheld { .. }),
             ) => {
                 // The room stays in the list, so that lines typed for it go to no other room.
@@ -273,10 +274,10 @@ impl RoomServices {
     /// invitation, so it does not count as the choice of a public room.
     fn join_by_bare_invitation(&mut self, room: &Room, node: &mut Parts<'_>) -> Result<(), Refusal> {
         self.join(room.clone(), Intent::Implied, node).map_err(|refusal| match refusal {
-            Refusal::NewPublicRoom { .. } => Refusal::NotAdmitted(format!(
+            Refusal::NewPublicRoom { .. } => Refusal::from(PrivateError::NotAdmitted(format!(
                 "the invitation to '{room}' ends with the room's name, and would lead to a public room; copy the \
                  whole line again, or give only the name for the public room"
-            )),
+            ))),
             refusal => refusal,
         })
     }

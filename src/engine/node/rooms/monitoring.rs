@@ -8,6 +8,7 @@ use warren_net::internal::{
     named_hosts::{HostState, NamedHost},
     outcomes::DialOutcome,
 };
+use warren_private::PrivateError;
 
 use super::configured_rooms::empty_file_complaint;
 use crate::engine::{api::Refusal, rooms::Rooms, settings::Config};
@@ -48,7 +49,7 @@ impl Readiness {
         if let Some(why_no_rooms) = empty_file_complaint(config)
             && membership.room_names().is_empty()
         {
-            return Err(Refusal::NotAdmitted(why_no_rooms));
+            return Err(PrivateError::NotAdmitted(why_no_rooms).into());
         }
         let allows_being_first = |host: NamedHost| {
             let leads_to_nobody = host.state == HostState::Unused
@@ -75,7 +76,7 @@ impl Readiness {
             } else {
                 continue;
             };
-            return Err(Refusal::NotAdmitted(format!("this node {why} '{room}'")));
+            return Err(PrivateError::NotAdmitted(format!("this node {why} '{room}'")).into());
         }
         self.was_ready = true;
         Ok(())
@@ -111,6 +112,9 @@ mod tests {
         config.source.empty_file = Some("rooms".into());
         let now = Instant::now();
         let result = Readiness::new(now).check(&config, &rooms(), &BootstrapPeers::new([], now), now);
-        assert_eq!(result.err(), Some(Refusal::NotAdmitted("'rooms' names no room".into())));
+        assert_eq!(
+            result.err(),
+            Some(Refusal::from(PrivateError::NotAdmitted("'rooms' names no room".into())))
+        );
     }
 }

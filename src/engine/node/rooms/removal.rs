@@ -7,12 +7,13 @@ use warren_base::{
     store::Written,
 };
 use warren_model::{PeerName, Role, Room, features, grantee::Grantee};
+use warren_private::{Device, PrivateError, Roster};
 
 use super::RoomServices;
 use crate::engine::{
     api::{
         Refusal,
-        roster::{Device, LeafState, OtherRoom, Removal, RemoveOptions, Roster, RosterAnswer, RosterChange},
+        roster::{LeafState, OtherRoom, Removal, RemoveOptions, RosterAnswer, RosterChange},
     },
     directory::{Directory, leaves::FoundLeaf},
     node::{client::Origin, parts::Parts},
@@ -150,7 +151,7 @@ impl RoomServices {
                 "on this node's machine, 'warren remove' without --room shuts it out of this node".into(),
             );
         }
-        Refusal::NotOwner(parts.join("; "))
+        Refusal::from(PrivateError::NotOwner(parts.join("; ")))
     }
 
     /// Lets in the removed devices that have used a new invitation of this node's user, and keeps a fault active

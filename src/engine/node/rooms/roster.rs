@@ -11,6 +11,7 @@ use warren_model::{
     PeerName, Role, Room, features, grantee::Grantee, invitation::terms::InvitationId,
     recovery_code::RecoveryCode,
 };
+use warren_private::{Device, PrivateError, Roster};
 
 use super::{RoomServices, devices::sort_by_name};
 use crate::engine::{
@@ -19,8 +20,8 @@ use crate::engine::{
         devices::DeviceStatus,
         reply,
         roster::{
-            CodeRequest, Device, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions,
-            Roster, RosterAnswer, RosterChange, RosterCommand, if_private,
+            CodeRequest, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions,
+            RosterAnswer, RosterChange, RosterCommand, if_private,
         },
     },
     directory::{Directory, single_device},
@@ -58,7 +59,7 @@ impl RoomServices {
         node: &mut Parts<'_>,
     ) -> Result<(), Refusal> {
         let Some(command) = command.get().map(|command| &**command) else {
-            return Err(Refusal::NotPrivate(self.rooms.membership().resolve_room(room)?));
+            return Err(PrivateError::NotPrivate(self.rooms.membership().resolve_room(room)?).into());
         };
         if let Some(answer) = self.change_fleet(room.as_ref(), command, node)? {
             self.answer_fleet_change(answer, client, node);
@@ -103,14 +104,16 @@ impl RoomServices {
         }
         let room = self.rooms.membership().resolve_room(Some(room))?;
         if !features::PRIVATE.is_built {
-            return Err(Refusal::NotPrivate(room));
+            return Err(PrivateError::NotPrivate(room).into());
         }
         if options.keeps_invitation {
             return Err(no_leaf(name));
         }
         let peers = self.directory().devices_to_remove(&room, name)?;
         let answer = match self.remove_members(&room, &peers, client.origin == Origin::Remote, node) {
-            Err(Refusal::NotOwner(_)) => return Err(self.not_owner(&[self.rooms.roster(&room)?], &peers)),
+            Err(Refusal::Private(PrivateError::NotOwner(_))) => {
+                return Err(self.not_owner(&[self.rooms.roster(&room)?], &peers));
+            }
             result => result?,
         };
         let is_change = true;
@@ -318,11 +321,11 @@ fn room_of_invitation(rooms: &Rooms, room: Option<Room>, id: InvitationId) -> Re
     rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
     match &rosters[..] {
         [roster] => Ok(roster.room.clone()),
-        [] => Err(Refusal::Private(format!(
+        [] => Err(PrivateError::Denied(format!(
             "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
              lists the open ones"
-        ))),
-        _ => Err(Refusal::Private(format!("several rooms have an invitation '{id}'; name one with --room"))),
+        )).into()),
+        _ => Err(PrivateError::Denied(format!("several rooms have an invitation '{id}'; name one with --room")).into()),
     }
 }
 

@@ -21,9 +21,9 @@ use warren_base::{
     protobuf::{Fields, take, varint, varints, write_bytes, write_varint, write_varints},
 };
 use warren_model::{Content, MessageRef, Room, features};
+use warren_private::sealed;
 
 use super::{Destination, RoomQueue, Unsent};
-use crate::engine::rooms::private::sealed;
 
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 

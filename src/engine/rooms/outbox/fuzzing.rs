@@ -2,9 +2,9 @@
 
 use warren_base::protobuf::{write_bytes, write_varint};
 use warren_net::internal::fuzzing::{key, round_trip};
+use warren_private::sealed;
 
 use super::{Outbox, file::Contents};
-use crate::engine::rooms::private::sealed;
 
 /// Reads the input as the file, and as a record behind its encryption, which a fuzzer could not pass.
 pub(crate) fn record(input: &[u8]) -> bool {

@@ -10,9 +10,9 @@ use warren_model::{
     leaf,
     words::Words,
 };
+use warren_private::StoredKeys;
 
 use super::privacy::Privacy;
-use crate::engine::rooms::private::StoredKeys;
 
 struct RoomCodec {
     /// `None` in a public room.

@@ -10,6 +10,7 @@ use warren_model::{
     invitation::secret::RoomId,
     large::PayloadId,
 };
+use warren_private::{Device, Roster};
 
 use super::{
     Context, Rooms,
@@ -20,11 +21,7 @@ use super::{
     room_log::RoomLog,
 };
 use crate::engine::{
-    api::{
-        Answer, AnswerSender, Refusal, SendMode, Submission,
-        revising::ReviseRequest,
-        roster::{Device, Roster},
-    },
+    api::{Answer, AnswerSender, Refusal, SendMode, Submission, revising::ReviseRequest},
     rooms::Settings,
 };
 

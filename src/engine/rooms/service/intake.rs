@@ -21,6 +21,7 @@ use warren_model::{
     limits::{CLOCK_AHEAD, TEXT_BYTES},
     metrics::Validation,
 };
+use warren_private::Source;
 
 use super::{Context, recovered::accept_replacements, retaining, shared::Shared};
 use crate::{
@@ -29,7 +30,6 @@ use crate::{
         api::Stats,
         rooms::{
             limits, plain,
-            private::Source,
             replay::{Arrival, Freshness, Replay, Seen},
         },
     },

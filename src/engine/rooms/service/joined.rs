@@ -18,8 +18,9 @@ pub(super) use self::{
 };
 use warren_gossip::internal::{Router, TopicId, spans::Span};
 use warren_model::{OfflineAfter, Room, limits::ROOMS};
+use warren_private::Source;
 
-use crate::engine::rooms::{limits, members::Members, private::Source};
+use crate::engine::rooms::{limits, members::Members};
 
 /// The joined rooms, by name and in order.
 pub(crate) struct JoinedRooms {

@@ -12,6 +12,7 @@ use warren_model::{
     Role, Room, Secret, features, invitation::terms::Terms, recovery_code::RecoveryCode,
     roster_name::RosterName,
 };
+use warren_private::PrivateError;
 
 use super::{Context, Intent, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -225,7 +226,7 @@ impl Rooms {
         let is_in_public = membership.joined().contains_key(name) && !membership.privacy().was_private(name);
         let has_history = log.has_left_public(name) && log.may_have_messages(name);
         if is_in_public || (!membership.is_private(name) && (has_history || log.extent(name).queued > 0)) {
-            return Err(Refusal::NameTaken(name.clone()));
+            return Err(PrivateError::NameTaken(name.clone()).into());
         }
         Ok(())
     }
@@ -312,7 +313,7 @@ impl Rooms {
     ) -> Result<Option<Secret>, Refusal> {
         // A leaf, which reaches the room only through one member, cannot invite.
         if self.shared.membership.leaf(name).is_some() {
-            return Err(Refusal::NotOwner(format!("only an owner of '{name}' can do that")));
+            return Err(PrivateError::NotOwner(format!("only an owner of '{name}' can do that")).into());
         }
         // Without a role, no private room is created. A room that this node does not know is then either
         // keyless or public.
@@ -321,7 +322,7 @@ impl Rooms {
                 return Err(self.shared.membership.privacy().why_closed(name));
             }
             if guest.is_some() || terms.differ_from_default() {
-                return Err(Refusal::NotPrivate(name.clone()));
+                return Err(PrivateError::NotPrivate(name.clone()).into());
             }
             return Ok(None);
         }
@@ -332,11 +333,8 @@ impl Rooms {
         let Shared { membership, clocks, .. } = &mut self.shared;
         membership.introduce_self(name);
         let role = role.unwrap_or(Role::Member);
-        membership
-            .privacy_mut()
-            .private_rooms
-            .invite_with_terms(name, role, guest, terms, clocks.tick())
-            .map(Some)
+        let private_rooms = &mut membership.privacy_mut().private_rooms;
+        Ok(Some(private_rooms.invite_with_terms(name, role, guest, terms, clocks.tick())?))
     }
 
     /// Joins a private room, and creates it first if this node has none of that name.
@@ -355,10 +353,10 @@ impl Rooms {
         // An owner gives up a room by leaving it twice, deleting it, or leaving it to another owner. The node
         // keeps the key, but the user expects a new room under this name.
         if self.shared.membership.privacy().private_rooms.is_given_up(name) {
-            return Err(Refusal::NotAdmitted(format!(
+            return Err(PrivateError::NotAdmitted(format!(
                 "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
                  on; choose another name, or join '{name}' to return to the old room"
-            )));
+            )).into());
         }
         let is_new_room = !self.shared.membership.knows_private_room(name);
         if is_new_room {
@@ -380,9 +378,9 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         self.check_private(name).map_err(|refusal| match refusal {
-            Refusal::NameTaken(_) => Refusal::Private(format!(
+            Refusal::Private(PrivateError::NameTaken(_)) => Refusal::from(PrivateError::Denied(format!(
                 "this node has a public room '{name}'; run 'warren leave --delete {name}' first"
-            )),
+            ))),
             refusal => refusal,
         })?;
         let was_keyless = self.shared.membership.privacy().is_keyless(name);

@@ -29,12 +29,14 @@ mod visits;
 use std::{collections::VecDeque, time::Instant};
 
 use libp2p::{PeerId, identity::Keypair};
+use warren_private::PrivateError;
 
 pub(crate) use self::roster_editor::RosterEditor;
 use warren_base::optional::Optional;
 use warren_gossip::internal::TopicId;
 use warren_model::{Nick, Pass, Room, features, leaf::LeafRoom, room_members::RoomEvent, spelling};
 use warren_net::internal::protocols::Streams;
+use warren_private::PrivateRooms;
 
 use self::{admissions::Admissions, names::Names, visits::Visits};
 use super::{
@@ -49,7 +51,7 @@ use crate::{
     base::logs,
     engine::{
         api::{Event, EventBus, Refusal},
-        rooms::{Settings, members::Members, private::PrivateRooms},
+        rooms::{Settings, members::Members},
     },
 };
 
@@ -234,7 +236,9 @@ impl Membership {
     pub(super) fn report_refusal(&mut self, why: Refusal) {
         match why {
             // The fault of the closed room puts these into the log.
-            Refusal::NotAdmitted(_) | Refusal::Withheld { .. } => self.outlet.warn(why.to_string()),
+            Refusal::Private(PrivateError::NotAdmitted(_)) | Refusal::Withheld { .. } => {
+                self.outlet.warn(why.to_string())
+            }
             why => self.outlet.warn_and_log(why.to_string()),
         }
     }

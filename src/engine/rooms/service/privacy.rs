@@ -21,18 +21,16 @@ use warren_model::{
     recovery_code::CodeGuard,
 };
 use warren_net::internal::protocols::Streams;
+use warren_private::{
+    Access, Admission, FrameError, Opened, PrivateError, PrivateEvent, PrivateRooms, Source,
+};
 
 use super::clocks::Clocks;
 use crate::{
     base::logs,
     engine::{
         api::Refusal,
-        rooms::{
-            Settings,
-            known_names::KnownNames,
-            noted_names::NotedNames,
-            private::{Access, Admission, FrameError, Opened, PrivateEvent, PrivateRooms, Source},
-        },
+        rooms::{Settings, known_names::KnownNames, noted_names::NotedNames},
         settings::is_lobby,
     },
 };
@@ -67,7 +65,7 @@ pub(crate) struct Privacy {
 
 impl Privacy {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
-        let private_rooms = PrivateRooms::from_settings(settings, key, streams);
+        let private_rooms = PrivateRooms::from_settings(&settings.private(), key, streams);
         let mut names = KnownNames::open(settings.private_file, settings.owns_files, &settings.faults);
         for name in private_rooms.names() {
             names.note(name, true);
@@ -251,7 +249,9 @@ impl Privacy {
             return self
                 .private_rooms
                 .why_refused(room)
-                .map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
+                .map_or(Refusal::from(PrivateError::Closed(room.clone())), |why| {
+                    PrivateError::NotAdmitted(why).into()
+                });
         }
         if self.is_withheld(room)
             && let Err(refusal) = self.check_entry(room, entry::Intent::Named)
@@ -261,16 +261,18 @@ impl Privacy {
         self.check_undamaged(room).err().unwrap_or_else(|| {
             let remedy = "join it with a new invitation, or forget it with 'warren leave --delete'";
             let why = self.private_rooms.lost_rooms_warning().unwrap_or(remedy);
-            Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
+            Refusal::from(PrivateError::NotAdmitted(format!(
+                "this node has no key for the private room '{room}': {why}"
+            )))
         })
     }
 
     /// Returns the refusal for a command that needs the roster of a room which has none.
     pub(super) fn why_no_roster(&self, room: &Room) -> Refusal {
         if !self.is_private(room) {
-            Refusal::NotPrivate(room.clone())
+            Refusal::from(PrivateError::NotPrivate(room.clone()))
         } else if self.is_keeper_of(room) {
-            Refusal::NotAdmitted(FrameError::Keeper.to_string())
+            Refusal::from(PrivateError::NotAdmitted(FrameError::Keeper.to_string()))
         } else {
             self.why_closed(room)
         }

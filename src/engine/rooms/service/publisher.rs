@@ -23,6 +23,7 @@ use warren_model::{
     limits::TEXT_BYTES,
     recovery_code::{Channel, CodeGuard},
 };
+use warren_private::Access;
 
 use super::{Context, joined::JoinedRoom, membership::Membership, privacy::Privacy};
 use crate::{
@@ -36,7 +37,6 @@ use crate::{
             endings::{Endings, Identity},
             limits,
             plain::Signer,
-            private::Access,
             replay::Echoes,
         },
     },

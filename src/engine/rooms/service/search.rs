@@ -4,14 +4,12 @@
 
 use warren_history::{Entry, Found, Query, Wanted};
 use warren_model::{Room, Timestamp, cursor::author_of, envelope::peek, words::Words};
+use warren_private::Source;
 
 use super::{Rooms, presentation::messages_of, shared::Shared};
-use crate::engine::{
-    api::{
-        Answer, AnswerSender, Earlier, Refusal, reply,
-        search::{Bookmark, Search},
-    },
-    rooms::private::Source,
+use crate::engine::api::{
+    Answer, AnswerSender, Earlier, Refusal, reply,
+    search::{Bookmark, Search},
 };
 
 impl Rooms {

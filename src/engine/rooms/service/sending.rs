@@ -17,6 +17,7 @@ use std::{collections::VecDeque, time::Instant};
 use async_channel::Sender;
 use libp2p::identity::Keypair;
 use smol::future;
+use warren_private::PrivateError;
 
 use self::staging::Staging;
 pub(crate) use self::staging::{Arrival, Outcome, Progress};
@@ -307,7 +308,7 @@ impl Sending {
             return Ok(());
         }
         if let Some(exclusion) = exclusion {
-            return Err(Refusal::NotAdmitted(exclusion.why(room)));
+            return Err(PrivateError::NotAdmitted(exclusion.why(room)).into());
         }
         if let Err(refusal) = retaining::check_own(room, &outgoing.body, outgoing.sealed.data.len(), shared) {
             return refuse_envelope(batch, outgoing.message_count, refusal);

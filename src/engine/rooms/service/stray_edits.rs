@@ -21,6 +21,7 @@ use warren_model::{
     features,
     limits::EDITS,
 };
+use warren_private::Source;
 
 use super::{
     Context,
@@ -29,7 +30,7 @@ use super::{
     shared::Shared,
     tasks::{self, Suspended, Task},
 };
-use crate::engine::{api::SendMode, rooms::private::Source};
+use crate::engine::api::SendMode;
 
 /// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
 /// 100 bytes each. An edit usually follows its message closely, so a search holds only a few.

@@ -21,6 +21,7 @@ use warren_model::{
     envelope::{self, Envelope, Key, OpenError},
     features,
 };
+use warren_private::Source;
 
 use super::{Intake, doubt::Doubt, validate_as_keeper};
 use crate::{
@@ -29,7 +30,6 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             authors::AuthorRates,
-            private::Source,
             service::{
                 Context,
                 recovered::{Fetch, accept_recovered, accept_version},

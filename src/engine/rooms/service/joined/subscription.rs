@@ -16,8 +16,7 @@ use warren_gossip::internal::{
     set_audience,
 };
 use warren_model::abridging::Envelopes;
-
-use crate::engine::rooms::private::Access;
+use warren_private::Access;
 
 /// How long members still receive messages under the former key, from those that do not have the new one yet.
 const EPOCH_OVERLAP: Duration = Duration::from_secs(30);

@@ -8,11 +8,9 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::{Room, Secret, Timestamp, features, invitation::secret::RoomId};
+use warren_private::{Access, Admission};
 
-use crate::engine::rooms::{
-    private::{Access, Admission},
-    service::clocks::Clocks,
-};
+use crate::engine::rooms::service::clocks::Clocks;
 
 /// How long an invitation that the pairing of two nodes delivers counts as new, whatever the clocks say. An
 /// owner lists the guest within seconds.

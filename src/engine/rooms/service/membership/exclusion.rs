@@ -7,15 +7,10 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 use warren_base::faults::{FaultList, Kind, faults};
 use warren_model::{Room, Secret, features};
+use warren_private::{Admission, ClockReading, Hold, limits};
 
 use super::Membership;
-use crate::engine::{
-    api::Event,
-    rooms::{
-        private::{Admission, ClockReading, Hold, limits},
-        service::clocks::Clocks,
-    },
-};
+use crate::engine::{api::Event, rooms::service::clocks::Clocks};
 
 /// Why this node does not write in a room that it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]

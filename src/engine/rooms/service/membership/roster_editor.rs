@@ -6,14 +6,12 @@ use libp2p::PeerId;
 use warren_model::{
     Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode, roster_name::RosterName,
 };
+use warren_private::{Change, Device, PrivateError, Roster};
 
 use super::Membership;
 use crate::engine::{
-    api::{
-        Refusal,
-        roster::{CodeRequest, Device, Roster},
-    },
-    rooms::{private::Change, service::clocks::Clocks},
+    api::{Refusal, roster::CodeRequest},
+    rooms::service::clocks::Clocks,
 };
 
 /// Changes the rosters of the rooms that this node owns. Each change gets a new timestamp from `clocks`.
@@ -38,9 +36,10 @@ impl<'a> RosterEditor<'a> {
         let has_name =
             |peer: &PeerId| access.name_of(peer).is_some_and(|other| other.looks_like(name.whole().as_str()));
         if access.listed().iter().any(|peer| Some(peer) != holder && has_name(peer)) {
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "'{name}' is in '{room}' already; remove that device first, or choose another name"
-            )));
+            ))
+            .into());
         }
         Ok(())
     }
@@ -52,10 +51,10 @@ impl<'a> RosterEditor<'a> {
         if device.is_ephemeral {
             // A node that is no owner gets that refusal instead of the advice below.
             self.membership.privacy.private_rooms.owner_access(room)?;
-            return Err(Refusal::Private(format!(
+            return Err(PrivateError::Denied(format!(
                 "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
                  holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a permanent member"
-            )));
+            )).into());
         }
         self.check_name(room, name, Some(peer))?;
         let mut is_named = false;
@@ -66,10 +65,10 @@ impl<'a> RosterEditor<'a> {
         if is_named {
             return Ok(());
         }
-        Err(Refusal::Private(format!(
+        Err(Refusal::from(PrivateError::Denied(format!(
             "{peer} was not named '{name}', since another device has just got that name or its place in the room; see \
              'warren members {room}'"
-        )))
+        ))))
     }
 
     /// Removes devices from a room. The answer names the first of `peers`, and the companions: the other
@@ -112,10 +111,10 @@ impl<'a> RosterEditor<'a> {
     /// otherwise all the others.
     pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         if !self.membership.privacy.private_rooms.has(name) {
-            return Err(Refusal::NotPrivate(name.clone()));
+            return Err(PrivateError::NotPrivate(name.clone()).into());
         }
         let time = self.clocks.tick();
-        self.membership.privacy.private_rooms.amend(name, &Change::Revoke { keepers }, time)
+        Ok(self.membership.privacy.private_rooms.amend(name, &Change::Revoke { keepers }, time)?)
     }
 
     /// Revokes one invitation, unless it is closed already.
@@ -123,7 +122,8 @@ impl<'a> RosterEditor<'a> {
         self.membership.privacy.private_rooms.edit(name, self.clocks.tick(), &mut |amendment| {
             amendment.revoke(id);
             Ok(())
-        })
+        })?;
+        Ok(())
     }
 
     /// Prolongs the invitation that a pairing has delivered, if this node's clock is wrong.
@@ -146,7 +146,7 @@ impl<'a> RosterEditor<'a> {
         self.membership.roster(room, self.clocks)?;
         let private_rooms = &mut self.membership.privacy.private_rooms;
         let code = match request {
-            CodeRequest::Preview => return private_rooms.propose_code(room),
+            CodeRequest::Preview => return Ok(private_rooms.propose_code(room)?),
             CodeRequest::Confirm(code) => code.clone(),
             CodeRequest::Immediate { .. } => private_rooms.propose_code(room)?,
         };
@@ -199,13 +199,8 @@ impl<'a> RosterEditor<'a> {
             return Err(Refusal::NotAMember(self.membership.local));
         }
         check_none_ephemeral(&roster, keep)?;
-        self.membership.privacy.private_rooms.recover(
-            room,
-            code,
-            [remove, keep],
-            renews_code,
-            self.clocks.tick(),
-        )
+        let private_rooms = &mut self.membership.privacy.private_rooms;
+        Ok(private_rooms.recover(room, code, [remove, keep], renews_code, self.clocks.tick())?)
     }
 }
 
@@ -221,10 +216,10 @@ fn current_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, R
 /// Fails if a recovery is asked to keep an ephemeral member, whose invitation every recovery closes.
 fn check_none_ephemeral(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
     match roster.devices.iter().find(|device| device.is_ephemeral && kept.contains(&device.peer)) {
-        Some(Device { peer, .. }) => Err(Refusal::Private(format!(
+        Some(Device { peer, .. }) => Err(PrivateError::Denied(format!(
             "{peer} is an ephemeral member, which a recovery cannot keep; leave it out of --keep, and give it a new invitation \
              afterwards"
-        ))),
+        )).into()),
         None => Ok(()),
     }
 }

@@ -3,12 +3,10 @@
 
 use libp2p::PeerId;
 use warren_model::{Room, features};
+use warren_private::Roster;
 
 use super::Membership;
-use crate::engine::{
-    api::{Refusal, roster::Roster},
-    rooms::service::clocks::Clocks,
-};
+use crate::engine::{api::Refusal, rooms::service::clocks::Clocks};
 
 impl Membership {
     /// Returns the roster of a private room. If the room has shut this node out, this is the last roster that

@@ -12,6 +12,7 @@ use std::{
 use libp2p::PeerId;
 use warren_gossip::internal::{Router, link::Abridgers};
 use warren_model::{Room, features};
+use warren_private::{Access, OwnershipChange, PrivateEvent, PrivateRooms};
 
 use super::{MemberEvent, Membership};
 use crate::{
@@ -21,10 +22,7 @@ use crate::{
             Answer, AnswerSender, Departure, Event, EventBus, Refusal, reply,
             roster::{OwnersChanged, RosterChange, if_private},
         },
-        rooms::{
-            private::{Access, OwnershipChange, PrivateEvent, PrivateRooms},
-            service::{Context, clocks::Clocks},
-        },
+        rooms::service::{Context, clocks::Clocks},
     },
 };
 

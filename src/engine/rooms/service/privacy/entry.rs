@@ -6,6 +6,7 @@
 //! it stays closed until the user chooses it.
 
 use warren_model::{Room, features};
+use warren_private::PrivateError;
 
 use super::Privacy;
 use crate::engine::{api::Refusal, rooms::known_names};
@@ -30,7 +31,7 @@ impl Privacy {
         // This refusal comes first, because the next two would keep a node from starting.
         self.check_recorded(room, intent)?;
         if features::MQTT.is_built && self.never_public.as_ref() == Some(room) {
-            return Err(Refusal::NotPrivate(room.clone()));
+            return Err(PrivateError::NotPrivate(room.clone()).into());
         }
         self.check_undamaged(room)?;
         if self.forbids_public {
@@ -80,9 +81,10 @@ impl Privacy {
     /// the user's choice counts then, since the room's key may still come back.
     pub(super) fn check_undamaged(&self, room: &Room) -> Result<(), Refusal> {
         match self.private_rooms.lost_rooms_warning() {
-            Some(why) if !self.is_name_recorded(room) => {
-                Err(Refusal::NotAdmitted(format!("'{room}' may be a private room, and stays closed: {why}")))
-            }
+            Some(why) if !self.is_name_recorded(room) => Err(PrivateError::NotAdmitted(format!(
+                "'{room}' may be a private room, and stays closed: {why}"
+            ))
+            .into()),
             _ => Ok(()),
         }
     }

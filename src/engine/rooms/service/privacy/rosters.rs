@@ -8,9 +8,9 @@ use warren_model::{
     naming::{Naming, Validity},
     roster_name::RosterName,
 };
+use warren_private::Access;
 
 use super::Privacy;
-use crate::engine::rooms::private::Access;
 
 impl Privacy {
     /// Returns the keys and the state of each private room that this node is in and has access to.

@@ -11,14 +11,12 @@ use warren_model::{
     dating::{Steady, millis},
     features,
 };
+use warren_private::Device;
 
 use super::RoomLog;
 use crate::{
     base::limits::HISTORY_AGE,
-    engine::{
-        api::roster::Device,
-        rooms::service::{clocks::Clocks, membership::Membership},
-    },
+    engine::rooms::service::{clocks::Clocks, membership::Membership},
 };
 
 /// The word that a member page announces in place of a version.

@@ -25,6 +25,7 @@ use warren_model::{
     dating::Steady,
     envelope::{self, Key},
 };
+use warren_private::Source;
 
 use super::{LoggedRoom, OnFound, RoomLog};
 use crate::{
@@ -33,7 +34,6 @@ use crate::{
         api::{Answer, Refusal, reply},
         rooms::{
             Settings,
-            private::Source,
             service::{
                 Context,
                 clocks::Clocks,

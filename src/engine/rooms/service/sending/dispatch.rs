@@ -14,6 +14,7 @@ use warren_model::{
     edited_text,
     envelope::links::{Change, Draft},
 };
+use warren_private::{Access, Source};
 
 use super::Sending;
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
         api::{Answer, Event, EventBus, OutboxMessage, OutboxState, Refusal, reply},
         rooms::{
             outbox::{Destination, RoomQueue, Sent, Unsent},
-            private::{Access, Source},
             service::{
                 Context,
                 publisher::{OpenBatch, SealedMessage},

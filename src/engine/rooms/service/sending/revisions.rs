@@ -12,6 +12,7 @@ use warren_model::{
     },
     limits::EDITS,
 };
+use warren_private::Source;
 
 use super::{Sending, dispatch::finish_message};
 use crate::engine::{
@@ -22,7 +23,6 @@ use crate::engine::{
     rooms::{
         limits,
         outbox::Unsent,
-        private::Source,
         service::{Context, lookup::look_up, shared::Shared},
     },
 };
