@@ -48,13 +48,7 @@ pub mod limits {
         engine::{
             api::limits::{EVENT_BYTES, HISTORY_SHOWN_MOST},
             direct::limits::TYPING_INTERVAL,
-            limits::{
-                CONTROL_EVENT_BYTES, DHT_LOOKUP_FIRST, DHT_LOOKUP_MOST, DHT_LOOKUP_SATISFIED,
-                DHT_PROVIDE_FIRST, DHT_PROVIDE_MOST, FILE_BYTES, KEY_LOCK_OF_CLIENT,
-            },
-            peering::limits::{
-                CANDIDATE_DIALS, CANDIDATES, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
-            },
+            limits::{CONTROL_EVENT_BYTES, FILE_BYTES, KEY_LOCK_OF_CLIENT},
             rooms::limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
             settings::limits::MQTT_USERS_BYTES,
             transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
@@ -77,6 +71,10 @@ pub mod limits {
         nat::autonat::limits::AUTONAT_BURST_PER_PEER,
         relay::limits::CONNECTIONS,
         transport::limits::{QUIC_KEEP_ALIVE, QUIC_STREAM_WINDOW, TCP_UNACKED},
+    };
+    pub use warren_peers::limits::{
+        CANDIDATE_DIALS, CANDIDATES, DHT_LOOKUP_FIRST, DHT_LOOKUP_MOST, DHT_LOOKUP_SATISFIED,
+        DHT_PROVIDE_FIRST, DHT_PROVIDE_MOST, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
     };
     pub use warren_private::limits::PRIVATE_MEMBERS;
 }

@@ -42,7 +42,6 @@ use crate::{
             common::CommonSettings,
             error::ConfigError,
             file_rule,
-            forwards::ForwardRule,
             jobs::BoardSettings,
             keep,
             mainline::MainlineConfig,
@@ -53,7 +52,7 @@ use crate::{
             state::{Kept, usual_state_dir},
             sync,
             transports::{everywhere, transports, web_origins},
-            tunnels::TunnelConfig,
+            tunnels::{forward_rules, tunnel_config},
         },
     },
 };
@@ -225,7 +224,7 @@ fn check_node(
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mainline = MainlineConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
-    let tunnels = TunnelConfig::new(
+    let tunnels = tunnel_config(
         &options.allow_forward,
         &options.operator,
         &options.allow_exec,
@@ -257,7 +256,7 @@ fn check_node(
         allow,
         deny,
         tunnels,
-        forwards: ForwardRule::all(&options.forward, &options.socks)?,
+        forwards: forward_rules(&options.forward, &options.socks)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
         offline_after: options.offline_after.as_deref().map(offline_after).transpose()?,
         mesh_sizes: mesh_sizes(options.mesh_degree.as_deref())?,

@@ -9,11 +9,11 @@ mod system;
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
 pub use crate::engine::transfers::fuzzing::{archive, file};
-pub use crate::engine::tunnels::session::fuzzing::tunnel;
 use warren_gossip::internal as gossip;
 pub use warren_history::fuzzing::{exchange as history_exchange, file as history_file};
 use warren_model::large;
 use warren_net::internal::connections::upkeep;
+pub use warren_tunnels::fuzzing::session::tunnel;
 
 use crate::{
     app::frontend,
@@ -72,15 +72,12 @@ pub const PEERS: Target = Target(&[
     (net::relay::fuzzing::request, net::relay::fuzzing::requests),
     (net::discovery::kademlia::fuzzing::message, net::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]
-    (
-        crate::engine::meeting::peer_record::fuzzing::card,
-        crate::engine::meeting::peer_record::fuzzing::samples,
-    ),
+    (warren_peers::fuzzing::peer_record::card, warren_peers::fuzzing::peer_record::samples),
     (crate::engine::leaves::fuzzing::stream, crate::engine::leaves::fuzzing::streams),
     (node::fuzzing::permissions, node::fuzzing::permission_lists),
     (crate::engine::requests::fuzzing::head, crate::engine::requests::fuzzing::heads),
     (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
-    (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
+    (warren_tunnels::fuzzing::endpoint::stream, warren_tunnels::fuzzing::endpoint::samples),
     #[cfg(feature = "stun")]
     (net::nat::hole_punch::udp::fuzzing::message, net::nat::hole_punch::udp::fuzzing::samples),
 ]);
@@ -114,7 +111,7 @@ pub const STATE: Target = Target(&[
     (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
     (warren_private::fuzzing::file::read, warren_private::fuzzing::file::samples),
     (system::address_book, system::address_books),
-    (crate::engine::tunnels::forwards::fuzzing::file, crate::engine::tunnels::forwards::fuzzing::files),
+    (warren_tunnels::fuzzing::forwards::file, warren_tunnels::fuzzing::forwards::files),
     (transfers::fuzzing::stored::read, transfers::fuzzing::stored::samples),
     #[cfg(feature = "mainline")]
     (net::discovery::mainline::fuzzing::saved, net::discovery::mainline::fuzzing::files),
@@ -129,10 +126,10 @@ pub const TYPED: Target = Target(&[
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
     (frontend::fuzzing::ssh_options, frontend::fuzzing::ssh_lines),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
-    (crate::engine::proxy::fuzzing::client, crate::engine::proxy::fuzzing::clients),
-    (crate::engine::proxy::fuzzing::chunks, crate::engine::proxy::fuzzing::chunked_bodies),
-    (crate::engine::proxy::fuzzing::response, crate::engine::proxy::fuzzing::responses),
-    (crate::engine::proxy::fuzzing::networks, crate::engine::proxy::fuzzing::network_lists),
+    (warren_tunnels::fuzzing::proxy::client, warren_tunnels::fuzzing::proxy::clients),
+    (warren_tunnels::fuzzing::proxy::chunks, warren_tunnels::fuzzing::proxy::chunked_bodies),
+    (warren_tunnels::fuzzing::proxy::response, warren_tunnels::fuzzing::proxy::responses),
+    (warren_tunnels::fuzzing::proxy::networks, warren_tunnels::fuzzing::proxy::network_lists),
 ]);
 
 impl Target {

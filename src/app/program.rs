@@ -34,6 +34,7 @@ use warren_model::{
     spelling,
 };
 use warren_net::internal::transport::proxy::Proxy;
+use warren_tunnels::ports;
 
 use self::{named::PendingServer, supervisor::Deadline};
 use crate::{
@@ -69,7 +70,6 @@ use crate::{
         backup::places,
         limits::{DELIVERY_LOOK, GOODBYE, KEY_LOCK_OF_CLIENT},
         node::{Node, StartFault},
-        ports,
         settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
         state_dir::{
             NoKey,

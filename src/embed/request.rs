@@ -4,13 +4,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::features;
+use warren_tunnels::{Reason, Service};
 
 use super::{Error, ErrorKind, Result, Warren, stream::explain};
-use crate::engine::{
-    api::Reason,
-    requests::{LONGEST_WAIT, Request, RequestError, check_length},
-    settings::Service,
-};
+use crate::engine::requests::{LONGEST_WAIT, Request, RequestError, check_length};
 
 impl Warren {
     /// Sends up to 1 MiB to a service of a peer, and returns the response, as `warren ask` does.

@@ -19,15 +19,14 @@ use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 use warren_base::{delay::Delay, mutex::Mutex};
-use warren_model::grantee::Grantee;
+use warren_model::{grantee::Grantee, limits::GRANTS};
+use warren_tunnels::{
+    Call, Calls, Failure, OpenChannel, Reason, Service,
+    limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
+};
 
 use super::{Error, ErrorKind, Result, Room, Warren};
-use crate::engine::{
-    api::{Call, Calls, Failure, OpenChannel, Reason, Refusal, internal::StreamService},
-    limits::GRANTS,
-    settings::Service,
-    tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
-};
+use crate::engine::api::{Refusal, internal::StreamService};
 
 /// How long `connect` retries after a peer has denied a stream. If this node has just become a member of a
 /// private room, the peer may learn of that a moment later.

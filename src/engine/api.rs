@@ -15,7 +15,6 @@ mod contacts;
 pub(crate) mod delivery;
 pub(crate) mod devices;
 pub(crate) mod directions;
-pub(crate) mod duplex;
 mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
@@ -33,6 +32,7 @@ mod paging;
 mod pairing;
 mod part;
 mod payload;
+mod proxies;
 pub(super) mod queue;
 mod refusal;
 mod requests;
@@ -69,7 +69,7 @@ pub(crate) use self::{
     requests::Requests,
     snapshot::*,
     transfers::{FileCommand, Transfer, TransferState},
-    tunnels::{Call, ForwardCommand, ForwardStatus, OpenChannel, Stage, TunnelCommand},
+    tunnels::{ForwardCommand, TunnelCommand},
 };
 pub(crate) use self::{
     command::ClientTask,
@@ -84,7 +84,7 @@ pub(crate) use self::{
     queue::Item,
     requests::{Queued, Request, Submission},
     transfers::{Pace, UploadDetails, obstacle},
-    tunnels::{Calls, Failure, Login, Reason, Session},
+    tunnels::Session,
 };
 pub(crate) use self::{
     command::Earlier,

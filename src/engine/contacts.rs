@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use libp2p::{Multiaddr, PeerId};
 use warren_base::{faults::FaultList, store::StateFile};
 use warren_model::{
-    Nick, PeerName,
+    Nick, PeerName, Permission,
     dating::Steady,
     features,
     grantee::Grantee,
-    limits::NICK_BYTES,
+    limits::{GRANTS, NICK_BYTES},
     naming::{Naming, Validity},
     relation::{Relation, With},
 };
@@ -26,10 +26,10 @@ use crate::{
     base::logs,
     engine::{
         api::Refusal,
-        limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
+        limits::{CONTACT_ADDRESSES, CONTACTS},
         settings::{
             Kept,
-            contacts::{self, Contact, ContactList, Grant, Permission},
+            contacts::{self, Contact, ContactList, Grant},
             expiry::{Expiry, Reading},
         },
     },

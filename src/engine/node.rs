@@ -68,6 +68,12 @@ use warren_net::internal::{
     scope::peer_of,
     transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
 };
+use warren_peers::{
+    Connections,
+    meeting::Meeting,
+    paths::{self, Paths},
+};
+use warren_tunnels::{Forwards, Tunnels};
 
 use self::{
     behaviour::Behaviour,
@@ -97,11 +103,7 @@ use crate::{
     base::logs,
     engine::{
         api::{Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
-        meeting::Meeting,
-        paths::{self, Paths},
-        peering::Connections,
         settings::Config,
-        tunnels::{Tunnels, forwards::Forwards},
     },
 };
 
@@ -233,8 +235,9 @@ impl Node {
         let faults = &config.faults;
         let now = Instant::now();
         let tunnels = Optional::new(|| {
-            let forwards =
-                Forwards::open(config.kept.as_ref(), config.source.opens_forwards, handle.internal());
+            let path_of = |name: &str| config.kept.as_ref().map(|kept| kept.named(name));
+            let node = Arc::new(handle.internal());
+            let forwards = Forwards::open(&path_of, config.source.opens_forwards, node, faults);
             Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), forwards)
         });
         let rooms = Optional::new(|| {

@@ -10,7 +10,6 @@
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-pub(crate) mod limits;
 mod wire;
 
 use std::{
@@ -18,6 +17,7 @@ use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant, SystemTime},
 };
+use warren_peers::limits::PAIRINGS;
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
@@ -33,12 +33,10 @@ use warren_net::internal::{
     discovery::kademlia::Contact,
     protocols::{Protocol, StreamEvent, Streams},
 };
+use warren_peers::limits::CANDIDATES;
 
 use self::wire::{LocalEnd, Met, PROTOCOL};
-use crate::engine::{
-    api::{PairOutcome, PairRequest, Refusal},
-    peering::limits::CANDIDATES,
-};
+use crate::engine::api::{PairOutcome, PairRequest, Refusal};
 
 /// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -174,7 +172,7 @@ impl Pairing {
             return Some("this node has made that code; give it to the other machine");
         }
         let others = self.open.iter().filter(|open| open.client != client).count();
-        (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
+        (others >= PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
     /// Opens a pairing. The other end receives `greeting` after proving that it knows the code.

@@ -30,11 +30,9 @@ use libp2p::PeerId;
 
 pub(crate) use self::stream::{KeptStreams, Order, RequestStream};
 use warren_base::{backoff::Backoff, delay::Delay};
+use warren_tunnels::{Reason, Service};
 
-use crate::engine::{
-    api::{Handle, Reason},
-    settings::Service,
-};
+use crate::engine::api::Handle;
 
 /// Maximum size of a request or a response. Larger data should be sent as a file.
 pub(crate) const REQUEST_BYTES: usize = 1024 * 1024;

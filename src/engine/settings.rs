@@ -11,10 +11,8 @@ pub(crate) mod contacts;
 pub(crate) mod error;
 pub(crate) mod expiry;
 pub(crate) mod file_rule;
-pub(crate) mod forwards;
 pub(crate) mod jobs;
 pub(crate) mod keep;
-pub(crate) mod lan_service;
 pub(crate) mod limits;
 mod mail;
 pub(crate) mod mainline;
@@ -25,7 +23,6 @@ pub(crate) mod service;
 pub(crate) mod sites;
 pub(crate) mod source;
 pub(crate) mod state;
-pub(crate) mod subnet;
 pub(crate) mod sync;
 pub(crate) mod transports;
 pub(crate) mod tunnels;
@@ -41,10 +38,8 @@ pub(crate) use self::{
     service::{ControlSocket, control_dirs},
     source::{ConfigSource, OptionChanges},
     state::Kept,
-    tunnels::{Port, Service, TunnelConfig},
 };
 pub(crate) use self::{
-    forwards::{Audience, ForwardEnds, ForwardRule},
     mainline::MainlineConfig,
     mqtt::MqttFiles,
     state::{home_state_dir, user_file, user_file_path, usual_state_dir},
@@ -61,6 +56,7 @@ use warren_net::internal::{
     server_name::ServerName,
     transport::{TransportSet, proxy::Proxy},
 };
+use warren_tunnels::{ForwardRule, TunnelConfig};
 
 use crate::base::logs::LogConfig;
 

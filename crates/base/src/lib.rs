@@ -29,6 +29,7 @@ pub mod prefix;
 pub mod protobuf;
 pub mod random;
 pub mod rate_limit;
+pub mod reply;
 pub mod spelling;
 pub mod store;
 pub mod task;

@@ -34,6 +34,8 @@ pub mod names;
 pub mod naming;
 mod offline_after;
 mod pass;
+mod permission;
+mod port;
 pub mod profile;
 pub mod provenance;
 pub mod recovery_code;
@@ -49,6 +51,7 @@ pub mod series;
 mod signature;
 pub mod space;
 pub mod spelling;
+mod subnet;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod timestamp;
@@ -69,8 +72,11 @@ pub use self::{
     names::{MuteError, PeerName, PeerNameError},
     offline_after::OfflineAfter,
     pass::Pass,
+    permission::Permission,
+    port::Port,
     role::Role,
     signature::{sign, verify},
+    subnet::Subnet,
     timestamp::Timestamp,
     version::{CEILING, LATEST, Version},
     weak_key::is_weak,

@@ -131,3 +131,15 @@ pub const SHARED_SLOT_MIN_MEMBERS: usize = 2;
 /// small DHT they all go to one peer and finish at once, and that peer closes the connection beyond
 /// `STREAM_BURST` streams.
 pub const DHT_QUERY_BURST: u32 = 12;
+
+/// Maximum number of values of each option that grants a permission, and of grantees of a service. A grant
+/// takes about 150 bytes.
+pub const GRANTS: usize = 256;
+
+/// First pause before retrying something that the configuration names but that does not work yet, such as an
+/// address that DHCP assigns later. The pause doubles up to [`NAMED_RETRY_MOST`].
+pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
+
+/// Maximum pause between those retries. An attempt costs a few system calls, and a user waits no longer than
+/// this after the address has appeared.
+pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@
 use libp2p::PeerId;
 use warren_base::store;
 use warren_model::{features, grantee::rule_parts, leaf::HUB, spelling};
+use warren_tunnels::ForwardRule;
 
 use super::identity_source;
 use crate::{
@@ -15,9 +16,10 @@ use crate::{
         contacts::CONTACTS_FILE_BYTES,
         leaves::hub_of,
         settings::{
-            Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
+            Config, ConfigError, Kept, access,
             contacts::{self, ContactList},
             file_rule,
+            tunnels::{forward_rules, tunnel_config},
         },
     },
 };
@@ -83,7 +85,7 @@ pub(super) fn set_contacts(options: NodeOptions, list: &ContactList, config: &mu
 pub(super) fn set_permissions(mut options: NodeOptions, list: &ContactList, config: &mut Config) {
     replace_names(&mut options, list);
     // Everything but the names was validated before.
-    config.tunnels = TunnelConfig::new(
+    config.tunnels = tunnel_config(
         &options.allow_forward,
         &options.operator,
         &options.allow_exec,
@@ -92,7 +94,7 @@ pub(super) fn set_permissions(mut options: NodeOptions, list: &ContactList, conf
     )
     .unwrap_or_default();
     // A new contact can give two rules the same port.
-    match ForwardRule::all(&options.forward, &options.socks) {
+    match forward_rules(&options.forward, &options.socks) {
         Ok(rules) => config.forwards = rules,
         Err(e) => logs::warn!("{e}"),
     }

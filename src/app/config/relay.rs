@@ -7,15 +7,13 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use warren_base::memory::machine::Machine;
 use warren_model::{features, spelling};
 use warren_net::internal::relay::{RelayLimits, limits};
+use warren_tunnels::ports;
 
 use super::{check_node, number};
 use crate::{
     app::cli,
     base::standard_streams::print_error,
-    engine::{
-        ports,
-        settings::{Config, ConfigError, addresses},
-    },
+    engine::settings::{Config, ConfigError, addresses},
 };
 
 /// The default port of `warren relay`, which most libp2p programs use too.

@@ -9,6 +9,7 @@ use warren_model::{
     features,
     grantee::{Grantee, rule_parts},
 };
+use warren_tunnels::Service;
 
 use super::{file, names};
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     engine::{
         backup::places::OptionFiles,
         settings::{
-            Config, ConfigError, ConfigSource, MqttFiles, OptionChanges, Service, contacts::ContactList,
+            Config, ConfigError, ConfigSource, MqttFiles, OptionChanges, contacts::ContactList,
             source::Options,
         },
     },

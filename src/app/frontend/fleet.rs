@@ -8,14 +8,12 @@ use std::{os::fd::OwnedFd, sync::Arc};
 use smol::{Executor, Task, future};
 use warren_base::optional::run_if;
 use warren_model::features::PAIRING;
+use warren_tunnels::{Call, Service};
 
 use super::{control, metrics};
 use crate::{
     base::logs,
-    engine::{
-        api::{Call, Command, Handle, TunnelCommand},
-        settings::Service,
-    },
+    engine::api::{Command, Handle, TunnelCommand},
 };
 
 /// Maximum number of operator connections. Each costs as much as a client of the control socket.
@@ -61,9 +59,7 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 /// `--operator` alone gives no access to files. The operator also has to be a contact, or to have its
 /// permission from `warren allow`.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
-    use warren_model::grantee::Grantee;
-
-    use crate::engine::settings::contacts::Permission;
+    use warren_model::{Permission, grantee::Grantee};
 
     let Ok(holders) = handle.permissions().await else { return false };
     let operator = Permission::Operator.to_string();

@@ -59,6 +59,7 @@ use warren_base::{
     memory,
 };
 use warren_net::internal::transport::ServerConfig;
+use warren_tunnels::local_ports::GuardedSocket;
 
 use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
@@ -66,7 +67,6 @@ use self::{
 use super::limits;
 use crate::engine::{
     api::Handle,
-    local_ports::GuardedSocket,
     settings::{MqttConfig, MqttFiles},
 };
 

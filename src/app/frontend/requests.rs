@@ -26,13 +26,13 @@ use warren_model::{
     features::{EXEC, REQUESTS},
 };
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::Service;
 
 use self::{any::Rotation, workers::Workers};
 use super::json::{self, Object, Reading};
 use crate::engine::{
     api::{Handle, Refusal},
     requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
-    settings::Service,
 };
 
 /// A request of up to this size is small. A larger one waits while the node is short of memory, and is sent only to a

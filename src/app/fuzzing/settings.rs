@@ -5,14 +5,15 @@
 
 use warren_base::base64;
 use warren_model::{
-    Invitation, Nick, Pattern, PeerName, Room, Subject, code::Code, cursor::Cursor, grantee::Grantee,
-    redaction::hide_secrets, spelling, words::Words,
+    Invitation, Nick, Pattern, PeerName, Permission, Port, Room, Subject, code::Code, cursor::Cursor,
+    grantee::Grantee, redaction::hide_secrets, spelling, words::Words,
 };
 use warren_net::internal::{
     fuzzing::{round_trip, texts, value, with_file},
     scope::Prefix,
     server_name::ServerName,
 };
+use warren_tunnels::Service;
 
 use crate::{
     app::{
@@ -21,10 +22,7 @@ use crate::{
         frontend::{commands, fuzzing::INVITATION},
     },
     base::files::os_text,
-    engine::{
-        api::search::Bookmark,
-        settings::{Port, Service, contacts::Permission, sites::web_hosts},
-    },
+    engine::{api::search::Bookmark, settings::sites::web_hosts},
 };
 
 /// Parses the input as a command line whose words are separated by spaces.

@@ -13,6 +13,7 @@ use std::{
 use rustix::fs::{Advice, Mode};
 use warren_base::store;
 use warren_model::{features, identity};
+use warren_tunnels::ForwardRule;
 
 use super::Fault;
 use crate::{
@@ -71,7 +72,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         checks: &[
             ("leaves", |_, bytes| !features::LEAVES.is_built || Registry::default().read(bytes)),
             ("hub", |_, bytes| !features::LEAVES.is_built || Uplink::default().read(bytes)),
-            ("forwards", |_, bytes| settings::ForwardRule::parse_file(bytes).1),
+            ("forwards", |_, bytes| ForwardRule::parse_file(bytes).1),
             ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
             ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
             ("mqtt-sessions", SessionFile::is_intact),

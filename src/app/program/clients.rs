@@ -18,6 +18,7 @@ use warren_model::{
     identity,
 };
 use warren_net::internal::transport::proxy::Proxy;
+use warren_tunnels::ports;
 
 use super::{
     Deadline, Fault, handle_signals,
@@ -45,7 +46,7 @@ use crate::{
     embed::Host,
     engine::{
         api::Handle,
-        limits, ports,
+        limits,
         settings::{Config, IdentitySource, MainlineConfig, user_file},
         state_dir::{self, NoKey},
     },

@@ -14,14 +14,12 @@ use warren_base::{
     mutex::Mutex,
     on_thread,
 };
+use warren_model::limits::{NAMED_RETRY_FIRST, NAMED_RETRY_MOST};
 
-use crate::{
-    base::logs,
-    engine::{api::Handle, limits},
-};
+use crate::{base::logs, engine::api::Handle};
 
 /// Delays between attempts to open a socket.
-const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
+const RETRY: Backoff = Backoff { first: NAMED_RETRY_FIRST, most: NAMED_RETRY_MOST };
 
 /// A server that is either open, or will be opened as soon as that succeeds.
 pub(super) struct PendingServer<T> {

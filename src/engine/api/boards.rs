@@ -7,8 +7,9 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use warren_base::store::Written;
 use warren_model::{Nick, PeerName, Room, profile::Profile};
+use warren_tunnels::Service;
 
-use crate::engine::settings::{Service, jobs::TimeLimits};
+use crate::engine::settings::jobs::TimeLimits;
 
 /// A command of a board's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,7 @@ use warren_model::{
     Subject, cursor::Cursor, features, invitation::terms::Terms, roster_name::RosterName,
 };
 use warren_net::internal::{nat::report::NatInfo, transport::traffic::Bytes};
+use warren_tunnels::ForwardStatus;
 
 use super::{
     Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
@@ -35,7 +36,7 @@ use super::{
     route::Pong,
     search::Search,
     transfers::{FileCommand, Pace, Transfer, UploadDetails},
-    tunnels::{ForwardStatus, Session, TunnelCommand},
+    tunnels::{Session, TunnelCommand},
 };
 use crate::engine::settings::OptionChanges;
 
@@ -540,6 +541,11 @@ pub(crate) enum Storage {
     /// In memory, and on disk some minutes later.
     Lazy,
     Disk,
+}
+impl From<()> for Answer {
+    fn from((): ()) -> Self {
+        Answer::Done
+    }
 }
 
 #[cfg(test)]

@@ -4,9 +4,7 @@
 
 use std::time::Duration;
 
-use warren_model::{Nick, grantee::Grantee, naming::Naming};
-
-use crate::engine::settings::contacts::Permission;
+use warren_model::{Nick, Permission, grantee::Grantee, naming::Naming};
 
 /// A command about contacts or permissions. Each string is the name of a contact or a device, a peer ID, or
 /// `room NAME`. The answer is [`Answer::Holders`](super::Answer::Holders).

@@ -10,19 +10,17 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use warren_history::Walk;
 use warren_model::{Message, Room, grantee::Grantee, naming::Naming};
+use warren_tunnels::{Calls, Duplex, Failure, OpenChannel, Reason, Service};
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
-    duplex::Duplex,
     log_page::{LogPage, LogRequest},
     mail::Direct,
     payload::PayloadCommand,
     reply,
     search::Search,
-    tunnels::{Calls, Failure, OpenChannel, Reason},
 };
-use crate::engine::settings::Service;
 
 /// A request with the sender for its result. A variant without a comment is described at the method of
 /// [`Handle`] with the same name.

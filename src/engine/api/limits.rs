@@ -44,7 +44,3 @@ pub(crate) const PING_WAIT: Duration = Duration::from_secs(10);
 /// The longest timeout that a client may give a ping. The ping occupies the client's connection for that long,
 /// even if the client has been interrupted.
 pub(crate) const PING_WAIT_MOST: Duration = Duration::from_secs(120);
-
-/// For how long a new relayed connection is reported as one that may still become direct. The first attempt
-/// and the first guessing of ports have usually ended by then, and later attempts rarely succeed.
-pub(crate) const PUNCHING_TIME: Duration = Duration::from_secs(10);

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use libp2p::PeerId;
-use warren_model::{Nick, Room, code::Code, roster_name::RosterName};
-
-use crate::engine::settings::contacts::Permission;
+use warren_model::{Nick, Permission, Room, code::Code, roster_name::RosterName};
 
 /// The parameters of a pairing that a user requests.
 #[derive(Clone, Debug)]

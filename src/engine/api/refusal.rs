@@ -6,6 +6,7 @@ use warren_model::{
     limits::{ROOMS, TEXT_BYTES},
 };
 use warren_private::PrivateError;
+use warren_tunnels::TunnelError;
 
 use crate::engine::limits;
 
@@ -179,6 +180,24 @@ impl From<PrivateError> for Refusal {
             PrivateError::NotStored(why) => Self::NotStored(why),
             PrivateError::TooManyRooms => Self::TooManyRooms,
             error => Self::Private(error),
+        }
+    }
+}
+
+impl From<TunnelError> for Refusal {
+    fn from(error: TunnelError) -> Self {
+        match error {
+            TunnelError::Failed(why) => Self::Tunnel(why),
+            TunnelError::Ended => Self::Ended,
+        }
+    }
+}
+
+impl From<Refusal> for TunnelError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Ended => Self::Ended,
+            refusal => Self::Failed(refusal.to_string()),
         }
     }
 }

@@ -2,16 +2,17 @@
 
 use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;
-use warren_model::metrics::{Histogram, RoomCounts};
-
-use super::{Handle, MainlineStatus, Stats};
-use warren_model::{HistoryExtent, Room};
+use warren_model::{
+    HistoryExtent, Room,
+    metrics::{Histogram, RoomCounts},
+};
 use warren_net::internal::{
     named_hosts::NamedHost,
     nat::report::{NatSummary, StunCounts},
 };
+use warren_peers::relay_services::Refusals;
 
-use crate::engine::relay_services::Refusals;
+use super::{Handle, MainlineStatus, Stats};
 
 /// A request for a snapshot: the channel for the answer.
 pub(crate) type SnapshotRequest = Sender<SnapshotAnswer>;

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::limits::MEMBERS;
+use warren_tunnels::Service;
 
-use crate::engine::{api::boards::Suspect, settings::Service};
+use crate::engine::api::boards::Suspect;
 
 /// The rest after the first failure. A test that really fails costs at most this.
 const FIRST_REST: Duration = Duration::from_secs(2);

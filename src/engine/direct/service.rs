@@ -33,6 +33,7 @@ use warren_net::internal::{
     protocols::{Caller, Protocol, StreamEvent, Streams},
     resolved::Resolution,
 };
+use warren_peers::Connections;
 
 use self::sending::ActiveRoute;
 use super::{
@@ -47,7 +48,6 @@ use crate::{
         api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
         directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
-        peering::Connections,
         rooms::Rooms,
         settings::MailConfig,
     },

@@ -35,9 +35,10 @@ use warren_model::{
     label, leaf,
     limits::PEER_ID_CHARS,
 };
+use warren_tunnels::ports;
 
 use super::{limits, wire::Greeting};
-use crate::engine::{api::roster::LeafState, ports};
+use crate::engine::api::roster::LeafState;
 
 /// Bytes of the memory budget that a leaf needs, most of them for its connection.
 const LEAF_BYTES: usize = 96 * 1024;

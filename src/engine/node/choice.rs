@@ -7,6 +7,7 @@
 use libp2p::PeerId;
 use warren_base::{optional::Optional, store::Written};
 use warren_model::{Nick, Room, features};
+use warren_peers::meeting::Meeting;
 
 use super::{
     paired_rooms::{Reply, RoomList},
@@ -16,7 +17,6 @@ use crate::{
     base::logs,
     engine::{
         api::{Answer, Refusal, after_writes},
-        meeting::Meeting,
         settings::Config,
     },
 };

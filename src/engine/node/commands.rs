@@ -10,8 +10,11 @@ use std::{
 };
 
 use libp2p::PeerId;
-use warren_base::accounts::Account;
+use warren_base::{accounts::Account, reply::Reply};
 use warren_model::{Nick, PeerName, PeerNameError, Room, features, grantee::Grantee};
+use warren_peers::paths::Paths;
+use warren_private::PrivateError;
+use warren_tunnels::{Duplex, Failure, ForwardRule, Forwards, OpenChannel, Reason, Tunnels};
 
 use super::{
     Node,
@@ -20,17 +23,11 @@ use super::{
     diagnosis, meeting,
     rooms::members,
 };
-use crate::engine::{
-    api::{
-        Answer, AnswerSender, Command, ContactCommand, Failure, FileCommand, ForwardCommand, OpenChannel,
-        PeerInfo, Reason, Refusal, Request, TunnelCommand,
-        duplex::Duplex,
-        internal::{InternalRequest, StreamService},
-        reply, reply_when_stored,
-    },
-    paths::Paths,
-    settings::ForwardRule,
-    tunnels::{Tunnels, forwards::Forwards},
+use crate::engine::api::{
+    Answer, AnswerSender, Command, ContactCommand, FileCommand, ForwardCommand, PeerInfo, Refusal, Request,
+    TunnelCommand,
+    internal::{InternalRequest, StreamService},
+    reply, reply_when_stored,
 };
 
 const NO_ROOMS: Refusal = Refusal::NotBuilt(features::ROOMS.noun);
@@ -224,11 +221,12 @@ impl Node {
             }
             return reply(answer, Err(Refusal::Tunnel("the leaf is not connected to this hub".into())));
         }
+        let reply = Reply::from(answer.clone());
         self.tunnels.with(|tunnels| match failure {
             Some(failure) if features::REQUESTS.is_built && open.peer == *self.swarm.local_peer_id() => {
-                reply(answer, tunnels.open_local(open, &failure, members(&self.rooms)))
+                reply.send(tunnels.open_local(open, &failure, members(&self.rooms)))
             }
-            failure => tunnels.open(open, failure, answer),
+            failure => tunnels.open(open, failure, &reply),
         });
     }
 
@@ -281,7 +279,15 @@ impl Node {
     fn serve_streams(&mut self, service: StreamService) -> Result<(), Refusal> {
         let StreamService { service, from, namings, calls } = service;
         let tunnels = self.tunnels.get_mut().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
-        tunnels.serve(service, from, namings, calls, members(&self.rooms)).map(drop)
+        let members = members(&self.rooms);
+        for grantee in &from {
+            if let Grantee::Room(room) = grantee
+                && !members.is_private(room)
+            {
+                return Err(PrivateError::NotPrivate(room.clone()).into());
+            }
+        }
+        Ok(tunnels.serve(service, from, namings, calls, members)?)
     }
 
     fn disconnect(&mut self, peer: PeerId) -> Result<(), Refusal> {

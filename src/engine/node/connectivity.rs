@@ -17,9 +17,10 @@ use warren_net::internal::{
     },
     scope,
 };
+use warren_peers::{Connections, meeting::Meeting};
 
 use super::{behaviour::Behaviour, exposure::Exposure};
-use crate::engine::{api::Forwarding, meeting::Meeting, peering::Connections};
+use crate::engine::api::Forwarding;
 
 /// A read-only view of the node's place in the network.
 pub(super) struct Connectivity<'a> {

@@ -17,7 +17,7 @@ use warren_base::{
     optional::{Optional, run_if},
 };
 use warren_model::{
-    Nick, Room, Timestamp,
+    Nick, Permission, Room, Timestamp,
     clocks::{
         SteadyClock,
         ntp::{MARKER_FILES, Ntp},
@@ -28,6 +28,8 @@ use warren_model::{
     naming::Naming,
 };
 use warren_net::internal::connections::address_book::Book;
+use warren_peers::Connections;
+use warren_tunnels::{Service, TunnelConfig, Tunnels, lan};
 
 use self::{
     after_restore::Wait,
@@ -44,13 +46,11 @@ use crate::{
         },
         contacts::Paired,
         limits,
-        peering::Connections,
         settings::{
-            Config, FileRule, Kept, Service, TunnelConfig,
-            contacts::{self, ContactList, Grant, Permission},
+            Config, FileRule, Kept,
+            contacts::{self, ContactList, Grant},
             expiry::{Expiry, Reading},
         },
-        tunnels::{Tunnels, lan},
     },
 };
 

@@ -12,21 +12,19 @@ use warren_base::{
     optional::Optional,
     timeout::{io_timeout, timeout},
 };
-use warren_model::{Room, features, grantee::Grantee, label, room_members::RoomMembers};
+use warren_model::{
+    Permission, Room, features, grantee::Grantee, label, limits::GRANTS, room_members::RoomMembers,
+};
 use warren_net::internal::{
     limits::STREAM_PATIENCE,
     protocols::{Protocol, StreamEvent, Streams, frame},
 };
 
 use super::context::{Context, members};
-use crate::engine::{
-    api::{
-        Answer, AnswerSender, Holder, Refusal,
-        devices::{DeviceRole, DeviceStatus, Granted, PeerAccess},
-        reply,
-    },
-    limits::GRANTS,
-    settings::contacts::Permission,
+use crate::engine::api::{
+    Answer, AnswerSender, Holder, Refusal,
+    devices::{DeviceRole, DeviceStatus, Granted, PeerAccess},
+    reply,
 };
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/permissions/1.0.0");

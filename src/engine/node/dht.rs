@@ -27,16 +27,10 @@ use warren_net::internal::{
     protocols::{Caller, Protocol, StreamEvent, Streams},
     scope::{self, Networks},
 };
+use warren_peers::{Connections, Rendezvous, limits::ROOM_NEIGHBOURS};
 
 use super::behaviour::Behaviour;
-use crate::{
-    base::logs,
-    engine::{
-        peering::{Connections, limits::ROOM_NEIGHBOURS},
-        rendezvous::Rendezvous,
-        settings::Config,
-    },
-};
+use crate::{base::logs, engine::settings::Config};
 
 /// The Kademlia DHT, with its streams and its schedule of lookups.
 pub(super) struct Dht {

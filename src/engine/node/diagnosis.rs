@@ -12,6 +12,7 @@ use warren_net::internal::{
     named_hosts::{HostState, NamedHost},
     scope,
 };
+use warren_peers::meeting::Meeting;
 
 use super::{connectivity::Connectivity, meeting};
 use crate::engine::{
@@ -20,7 +21,6 @@ use crate::engine::{
         advice::{NOTHING_TO_DO, WaysIn, remedy},
     },
     contacts::Paired,
-    meeting::Meeting,
 };
 
 /// The subsystems and facts from which a diagnosis is made.

@@ -31,18 +31,13 @@ use warren_net::internal::{
     scope::{self, Prefix},
     transport::{self, netlink::routes::gateways},
 };
+use warren_peers::{Change, Established};
 
 use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
     path_events, relaying, rooms::members,
 };
-use crate::{
-    base::logs,
-    engine::{
-        api::Event,
-        peering::{self, Change, Established},
-    },
-};
+use crate::{base::logs, engine::api::Event};
 
 /// An operation of NAT traversal. It gets a view of the rest of the node, and appends the actions that it
 /// requests.
@@ -361,8 +356,8 @@ impl Node {
         }
     }
 
-    pub(super) fn on_connection_event(&mut self, event: peering::Event, now: Instant) {
-        if matches!(event, peering::Event::Network) {
+    pub(super) fn on_connection_event(&mut self, event: warren_peers::Event, now: Instant) {
+        if matches!(event, warren_peers::Event::Network) {
             self.traversal.on_listeners_changed(&Vec::from_iter(self.swarm.listeners().cloned()), now);
         }
         self.connections.on_event(event, &mut self.swarm, now);

@@ -10,19 +10,17 @@ use warren_base::{
     backoff::Backoff,
     faults::{FaultList, Kind, faults},
 };
+use warren_model::limits::{NAMED_RETRY_FIRST, NAMED_RETRY_MOST};
 use warren_net::internal::{
     connections::dial_error::{detail, is_missing_family, is_permanent},
     scope,
 };
 
 use super::{StartFault, behaviour::Behaviour, browsers::Browsers};
-use crate::{
-    base::logs,
-    engine::{limits, settings::Config},
-};
+use crate::{base::logs, engine::settings::Config};
 
 /// The delays between attempts to listen on an address.
-const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
+const RETRY: Backoff = Backoff { first: NAMED_RETRY_FIRST, most: NAMED_RETRY_MOST };
 
 /// The addresses that this node is to listen on, in the order of the configuration.
 pub(super) struct Listening(Vec<ListenAddr>);
@@ -194,7 +192,7 @@ mod tests {
             waited.push((due - now, is_new));
             now = due;
         }
-        let [first, most] = [limits::NAMED_RETRY_FIRST, limits::NAMED_RETRY_MOST];
+        let [first, most] = [NAMED_RETRY_FIRST, NAMED_RETRY_MOST];
         let expected = [(first, true), (2 * first, false), (4 * first, false), (most, true), (most, false)];
         assert_eq!(waited, expected);
         listening.on_listening(0, ListenerId::next());

@@ -32,6 +32,10 @@ use warren_net::internal::{
     scope,
     transport::Side,
 };
+use warren_peers::{
+    Connections,
+    meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
+};
 
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
@@ -39,9 +43,7 @@ use crate::{
     engine::{
         api::MainlineStatus,
         contacts::Paired,
-        meeting::{AddressInfo, Meeting, MeetingTarget, PunchRequest, Trouble, Want, open_secret},
         pairing::Pairing,
-        peering::Connections,
         settings::{Config, DEFAULT_ROOM},
     },
 };

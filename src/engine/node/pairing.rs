@@ -14,6 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::optional::Optional;
 use warren_model::{Room, features};
 use warren_net::internal::{protocols::Streams, scope};
+use warren_peers::meeting::Meeting;
 
 use self::greeting::Greeting;
 use super::{
@@ -28,7 +29,6 @@ use crate::{
     base::{files, logs},
     engine::{
         api::{Answer, Event, EventBus, PairOutcome, PairRequest, Refusal, directions::Directions},
-        meeting::Meeting,
         pairing::{self, OpenPairing, Pairing, Partner},
         settings::{Config, MainlineConfig},
     },

@@ -4,6 +4,8 @@ use libp2p::{Multiaddr, PeerId, Swarm};
 use warren_base::optional::Optional;
 use warren_model::{features, grantee::Grantee};
 use warren_net::internal::{nat::Traversal, scope};
+use warren_peers::{Connections, meeting::Meeting};
+use warren_tunnels::Tunnels;
 
 use super::{
     Api,
@@ -18,10 +20,7 @@ use super::{
 };
 use crate::engine::{
     api::Refusal,
-    meeting::Meeting,
-    peering::Connections,
     settings::{self, Config},
-    tunnels::Tunnels,
 };
 
 /// The fields of a [`Node`](super::Node) that the rooms use, borrowed for one event.

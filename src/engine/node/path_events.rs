@@ -3,9 +3,10 @@
 use std::time::Instant;
 
 use libp2p::{PeerId, Swarm};
+use warren_peers::{Connections, paths::Paths};
 
 use super::behaviour::Behaviour;
-use crate::engine::{paths::Paths, peering::Connections, settings::contacts::ContactList};
+use crate::engine::settings::contacts::ContactList;
 
 /// Reports the pending dials of bootstrap peers and relays to `paths`, and lets it do the work that is due.
 pub(super) fn poll(
@@ -22,7 +23,7 @@ pub(super) fn poll(
     while let Some((id, addr)) = swarm.behaviour_mut().relay_client.begun.pop() {
         paths.on_dialing(id, &[addr], now);
     }
-    paths.poll(connections, contacts, swarm, now);
+    paths.poll(connections, &|peer| contacts.get(peer).is_some(), swarm, now);
     if paths.is_absence_due(now) {
         let relays = swarm.behaviour().relay_client.reservations();
         let hosts: Vec<_> = connections.bootstraps.named(now).chain(relays.named(now)).collect();

@@ -25,17 +25,15 @@ use warren_net::internal::{
     relay::throttling::QuotaKind,
     scope,
 };
+use warren_peers::{Connections, limits::PUNCHING_TIME};
+use warren_tunnels::limits::TUNNEL_SEEK_TIMEOUT;
 
 use super::{Node, client::require};
-use crate::engine::{
-    api::{
-        Answer, AnswerSender, Refusal,
-        limits::{PING_WAIT, PUNCHING_TIME},
-        reply,
-        route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
-    },
-    peering::Connections,
-    tunnels::limits::TUNNEL_SEEK_TIMEOUT,
+use crate::engine::api::{
+    Answer, AnswerSender, Refusal,
+    limits::PING_WAIT,
+    reply,
+    route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
 };
 
 /// Maximum number of pings in progress. Each holds a lease and a stream.

@@ -22,13 +22,13 @@ use warren_net::internal::{
     relay::{Attestor, RelayLimits, attestation, rendezvous},
     scope::{self, Networks},
 };
+use warren_peers::{
+    Connections,
+    relay_services::{Refusals, RelayServices, ServiceRequest},
+};
 
 use super::behaviour::Behaviour;
-use crate::engine::{
-    peering::Connections,
-    relay_services::{Refusals, RelayServices, ServiceRequest},
-    settings::Config,
-};
+use crate::engine::settings::Config;
 
 /// Whether this build can relay for the members of private rooms.
 pub(super) const RELAYS_FOR_MEMBERS: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;

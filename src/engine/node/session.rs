@@ -4,15 +4,13 @@
 //! the command takes all of them away, or closes all connections of the peer.
 
 use libp2p::PeerId;
-use warren_model::{Room, features, grantee::Grantee, naming::Naming};
+use warren_model::{Permission, Room, features, grantee::Grantee, naming::Naming};
+use warren_tunnels::Service;
 
 use super::Node;
 use crate::engine::{
     api::{Command, ContactCommand, HAS_REMOVAL, Refusal, Session},
-    settings::{
-        Service,
-        contacts::{ContactList, Grant, Permission},
-    },
+    settings::contacts::{ContactList, Grant},
 };
 
 /// The access that a command takes away from a peer.

@@ -5,11 +5,9 @@
 
 use warren_model::{DiskKeep, features};
 use warren_net::internal::{connections::access::AccessLists, nat};
+use warren_peers::Settings;
 
-use crate::engine::{
-    peering::Settings,
-    settings::{Config, sync},
-};
+use crate::engine::settings::{Config, sync};
 
 /// Returns the lists of the peers that may and may not connect.
 pub(crate) fn access(config: &Config) -> AccessLists {

@@ -12,6 +12,12 @@ use smol::future;
 use warren_base::{accounts::Account, bell::Bell, optional::Optional};
 use warren_model::features;
 use warren_net::internal::{nat, protocols::Caller};
+use warren_peers::{
+    Event,
+    paths::{self, Paths},
+    relay_services::ServiceRequest,
+};
+use warren_tunnels::Tunnels;
 
 use super::{
     Node,
@@ -24,10 +30,6 @@ use super::{
 use crate::engine::{
     api::{self, Command, Queued, Request, SnapshotRequest, TunnelCommand, internal::InternalRequest},
     pairing::Pairing,
-    paths::{self, Paths},
-    peering,
-    relay_services::ServiceRequest,
-    tunnels::Tunnels,
 };
 
 /// One unit of work for the node's loop.
@@ -38,7 +40,7 @@ pub(super) enum LoopEvent {
     /// A request that is not a public command, and the number of the client that it belongs to.
     Internal(InternalRequest, u32),
     /// An event of the connection manager.
-    Connection(peering::Event),
+    Connection(Event),
     /// An event of the search for other network paths to a peer.
     Path(paths::Event),
     /// The configuration file was read again.
@@ -61,7 +63,7 @@ pub(super) enum LoopEvent {
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
     /// An event of the search for peers in the mainline DHT.
-    Meeting(crate::engine::meeting::Event),
+    Meeting(warren_peers::meeting::Event),
     /// An event of Kademlia.
     Dht(super::dht::Event),
     /// A frontend asks for the current values of the metrics.

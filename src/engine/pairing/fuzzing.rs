@@ -7,11 +7,10 @@ use libp2p::Multiaddr;
 use prost::Message as _;
 use smol::future::block_on;
 use warren_base::base64;
-use warren_model::{Nick, code::Code, invitation::Invitation};
+use warren_model::{Nick, Permission, code::Code, invitation::Invitation};
 use warren_net::internal::fuzzing::{Script, parsed, peer, script};
 
 use super::wire::{self, LocalEnd};
-use crate::engine::settings::contacts::Permission;
 
 /// Sends the input without a proof, and behind a valid one. Then it reads the lines of the greeting.
 ///

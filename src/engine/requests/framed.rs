@@ -10,8 +10,7 @@ use std::{
 
 use socket2::{Domain, Socket, Type};
 use warren_net::internal::transport::readiness::PolledSocket;
-
-use crate::engine::api::duplex::Duplex;
+use warren_tunnels::Duplex;
 
 /// Maximum length of a head. It may be the text of an error, or name a service with its tags.
 const HEAD_BYTES: usize = 8 * 1024;

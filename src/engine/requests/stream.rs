@@ -12,15 +12,10 @@ use async_channel::Receiver;
 use libp2p::PeerId;
 use smol::future::or;
 use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
+use warren_tunnels::{Duplex, Failure, OpenChannel, Reason, Service, Stage};
 
 use super::{BUSY, GONE, Mode, Request, RequestError, RequestHead, framed::Framed, parse_response};
-use crate::engine::{
-    api::{
-        Answer, Failure, Handle, OpenChannel, Reason, Refusal, Stage, duplex::Duplex,
-        internal::InternalRequest,
-    },
-    settings::Service,
-};
+use crate::engine::api::{Answer, Handle, Refusal, internal::InternalRequest};
 
 /// Maximum number of kept streams. Each takes a window of the tunnels' memory.
 const KEPT_STREAMS: usize = 64;

@@ -11,13 +11,13 @@ use warren_net::internal::{
     connections::limits::{BROWSER_ADDRESS_BYTES, IDENTIFY_ADDRESS_BYTES, IDENTIFY_BYTES},
     relay::limits::RELAY_SLOW_BURST,
 };
+use warren_peers::limits::SILENT_CANDIDATE;
 
 use crate::{
     base::limits::HISTORY_AGE,
     engine::{
         api::limits::EVENT_BYTES,
         limits::{CONTROL_EVENT_BYTES, DELIVERY, MAX_CLIENTS},
-        peering::limits::SILENT_CANDIDATE,
     },
 };
 

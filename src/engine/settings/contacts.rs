@@ -13,20 +13,18 @@
 //! until 0 0 allow RIGHT GRANTEE           a permission that has expired
 //! ```
 
-use std::{fmt, str::FromStr};
-
 use libp2p::{Multiaddr, PeerId};
-use warren_base::{base64, spelling};
+use warren_base::base64;
 use warren_model::{
-    Nick, PeerName,
+    Nick, PeerName, Permission,
     grantee::Grantee,
-    limits::{NICK_BYTES, PEER_ID_CHARS},
+    limits::{GRANTS, NICK_BYTES, PEER_ID_CHARS},
     names::look_of,
     naming::Naming,
     redaction::excerpt,
 };
 
-use super::{Port, expiry::Expiry, subnet::Subnet};
+use super::expiry::Expiry;
 use crate::{base::logs, engine::limits};
 
 const HEADER: &str = "warren contacts 1\n";
@@ -82,21 +80,6 @@ pub(crate) struct Contact {
     pub(crate) secret: [u8; 32],
     /// The last known addresses of the peer.
     pub(crate) addrs: Vec<Multiaddr>,
-}
-
-/// A permission that the user gives to a peer. Written as a port, a subnet, `files`, `operator` or `exec`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Permission {
-    /// The peer may connect to this port through a tunnel.
-    Port(Port),
-    /// The peer may connect to the other devices of this network.
-    Subnet(Subnet),
-    /// The peer's files are accepted without confirmation.
-    Files,
-    /// The peer may control this node.
-    Operator,
-    /// The peer may run any program on this machine, with `warren exec`.
-    Exec,
 }
 
 impl ContactList {
@@ -244,7 +227,7 @@ impl ContactList {
         let (permission, rest) = rest.split_once(' ')?;
         let permission = permission.parse().ok()?;
         let (to, naming) = match kind {
-            _ if self.grant_line_count() >= limits::GRANTS => return None,
+            _ if self.grant_line_count() >= GRANTS => return None,
             "allow" => (rest.parse().ok()?, None),
             "named" => Naming::parse(rest).map(|naming| (Grantee::Peer(naming.peer), Some(naming)))?,
             _ => return None,
@@ -281,41 +264,6 @@ pub(crate) fn name(word: &str) -> Result<Nick, String> {
 pub(crate) fn is_in_name(c: char) -> bool {
     // The ellipsis is excluded because frontends show a peer as "ada (…RzfL4S)".
     matches!(c, '-' | '_' | '.') || !(c.is_ascii_punctuation() || c.is_whitespace() || c == '…')
-}
-
-impl FromStr for Permission {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match &*spelling::keyword(text) {
-            "files" => Ok(Permission::Files),
-            "operator" => Ok(Permission::Operator),
-            "exec" => Ok(Permission::Exec),
-            _ => match text.parse::<Port>() {
-                Ok(port) if port.addr.port() != 0 => Ok(Permission::Port(port)),
-                _ if Subnet::is_meant(text) => text.parse().map(Permission::Subnet),
-                _ => Err(format!(
-                    "'{text}' is not a permission; give files, operator, exec, a port as 22, 53/udp or 192.168.1.9:80, \
-                     or a network as 192.168.1.0/24"
-                )),
-            },
-        }
-    }
-}
-
-impl fmt::Display for Permission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Permission::Port(port) => {
-                let text = port.to_string();
-                f.write_str(text.strip_prefix("127.0.0.1:").unwrap_or(&text))
-            }
-            Permission::Subnet(subnet) => subnet.fmt(f),
-            Permission::Files => f.write_str("files"),
-            Permission::Operator => f.write_str("operator"),
-            Permission::Exec => f.write_str("exec"),
-        }
-    }
 }
 
 /// Whether an address can be written as one word of a line. Not every `Multiaddr` can: it may be empty, and

@@ -6,8 +6,9 @@
 use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
 use warren_model::{Room, grantee::Grantee};
+use warren_tunnels::Service;
 
-use super::{Config, ConfigError, MqttFiles, Service, contacts::ContactList};
+use super::{Config, ConfigError, MqttFiles, contacts::ContactList};
 
 /// The key of the fault that says that the node's program was replaced or deleted since its start.
 pub(crate) const REPLACED_PROGRAM_FAULT: &str = "program";

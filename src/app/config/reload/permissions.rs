@@ -18,7 +18,10 @@ use crate::{
     },
     base::files::{self, os_text},
     engine::settings::{
-        ConfigError, ForwardRule, MqttFiles, TunnelConfig, access, contacts::ContactList, file_rule,
+        ConfigError, MqttFiles, access,
+        contacts::ContactList,
+        file_rule,
+        tunnels::{forward_rules, tunnel_config},
     },
 };
 
@@ -151,8 +154,8 @@ fn lists(options: &mut NodeOptions) -> [(&'static str, &mut Vec<String>); 10] {
 /// and is denied then.
 fn check(options: &NodeOptions) -> Result<(), ConfigError> {
     let NodeOptions { allow_forward, operator, allow_exec, lan_domain, .. } = options;
-    TunnelConfig::new(allow_forward, operator, allow_exec, &[], lan_domain)?;
-    ForwardRule::all(&options.forward, &options.socks)?;
+    tunnel_config(allow_forward, operator, allow_exec, &[], lan_domain)?;
+    forward_rules(&options.forward, &options.socks)?;
     file_rule::rules(&options.accept_files, &options.allow_files)?;
     access::peers("allow", &options.allow)?;
     access::peers("deny", &options.deny)?;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use warren_model::spelling;
+use warren_model::{Permission, spelling};
 
 use super::{
     row::{Row, command, operand, option, switch, variant_of},
@@ -21,7 +21,7 @@ use crate::{
     },
     engine::{
         api::{Command, ContactCommand},
-        settings::contacts::{self, Permission},
+        settings::contacts,
     },
 };
 

@@ -1,12 +1,11 @@
 //! Defines the JSON commands behind `warren forward`, `forward --save` and `forward --undo`.
 
+use warren_tunnels::{Audience, ForwardEnds, LanService};
+
 use super::row::{Row, command};
 use crate::{
     app::frontend::json::{BadLine, Fields},
-    engine::{
-        api::{Command, ForwardCommand},
-        settings::{Audience, ForwardEnds, lan_service::LanService},
-    },
+    engine::api::{Command, ForwardCommand},
 };
 
 pub(super) const LIST: Row = command("forwards", |_| Ok(Command::Tunnel(ForwardCommand::List.into())));

@@ -1,6 +1,7 @@
 //! Reads the fields in which a client describes its own session, so that a command does not end it unasked.
 
 use warren_model::features;
+use warren_tunnels::Login;
 
 use super::row::switch;
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
         cli::Spec,
         frontend::json::{self, BadLine, Fields},
     },
-    engine::api::{Command, Login, Session},
+    engine::api::{Command, Session},
 };
 
 pub(super) const YES: Spec = switch("yes", "do not ask if that ends this session");

@@ -18,6 +18,7 @@ use socket2::SockRef;
 use warren_base::{delay::Delay, mutex::Mutex};
 use warren_model::features;
 use warren_net::internal::transport::readiness::Polled;
+use warren_tunnels::limits::TUNNEL_CHANNELS;
 
 use super::{
     slots::{Capacity, Slot, Slots},
@@ -34,7 +35,7 @@ use crate::{
         terminal,
     },
     base::logs,
-    engine::{api::Handle, limits::CONTROL_EVENT_BYTES, tunnels::limits::TUNNEL_CHANNELS},
+    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
 };
 
 /// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each

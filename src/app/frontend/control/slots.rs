@@ -12,13 +12,11 @@ use std::{
 };
 
 use warren_base::memory::{self, limits::LEAST_BYTES};
+use warren_tunnels::ports;
 
 use crate::{
     app::frontend::limits::CONTROL_CLIENTS,
-    engine::{
-        limits::{CONTROL_EVENT_BYTES, MAX_CLIENTS},
-        ports,
-    },
+    engine::limits::{CONTROL_EVENT_BYTES, MAX_CLIENTS},
 };
 
 /// The memory that a further client may hold if it stalls, at least: a third each for its queue of events, its

@@ -9,16 +9,22 @@ use std::{
     sync::Arc,
 };
 
+use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 use warren_base::optional::run_if;
 use warren_model::{
-    PeerName,
+    PeerName, Port,
     features::{EXEC, REQUESTS},
     naming::Naming,
 };
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{
+    Audience, LanService, OpenChannel, Service, TunnelError,
+    ports::{self, Listener},
+    proxy,
+};
 
 use crate::{
     app::frontend::{
@@ -26,12 +32,7 @@ use crate::{
         passing,
         requests::{self, Requests},
     },
-    engine::{
-        api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
-        ports::{self, Listener},
-        proxy,
-        settings::{Audience, Port, Service, lan_service::LanService},
-    },
+    engine::api::{Answer, Command, Handle, Refusal, TunnelCommand},
 };
 
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket.
@@ -145,10 +146,13 @@ impl UpgradedClient {
         }
         let mut listeners = Listener::all(sockets, peer, &service)?;
         if is_proxy {
-            let report = &mut |refusal| self.answer(&Err(refusal));
+            let report = &mut |error: TunnelError| self.answer(&Err(error.into()));
             let client_is_done = async { _ = read_byte(&mut client, &mut Vec::new()).await };
-            future::or(client_is_done, proxy::serve(listeners, peer, audience, self.handle.clone(), report))
-                .await;
+            future::or(
+                client_is_done,
+                proxy::serve(listeners, peer, audience, Arc::new(self.handle.clone()), report),
+            )
+            .await;
             return Ok(());
         }
         loop {
@@ -157,9 +161,9 @@ impl UpgradedClient {
             match future::or(client_is_done, accepted).await {
                 Some(Ok(open)) => {
                     let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
-                    Listener::add(&mut listeners, answers);
+                    Listener::add(&mut listeners, Box::pin(answers.map(|answer| Ok(answer.map(drop)?))));
                 }
-                Some(Err(refusal)) => self.answer(&Err(refusal)),
+                Some(Err(error)) => self.answer(&Err(error.into())),
                 None => return Ok(()),
             }
         }

@@ -8,6 +8,7 @@ use std::{
 
 use tinyjson::JsonValue;
 use warren_model::{PeerName, features};
+use warren_tunnels::Service;
 
 use super::{
     CtlError, RefusedCommand,
@@ -32,10 +33,7 @@ use crate::{
         },
     },
     base::standard_streams::{print_error, waiting, write},
-    engine::{
-        requests::{LONGEST_WAIT, REQUEST_BYTES, check_length},
-        settings::Service,
-    },
+    engine::requests::{LONGEST_WAIT, REQUEST_BYTES, check_length},
 };
 
 /// How long after the request's timeout the node has to report that. Afterwards, the node counts as hanging.

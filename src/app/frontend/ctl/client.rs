@@ -31,6 +31,7 @@ use warren_model::{
     release::Release,
     spelling,
 };
+use warren_tunnels::{Service, limits::TUNNEL_READ_BYTES};
 
 use super::{CtlError, RefusedCommand, limits, version};
 use crate::{
@@ -44,7 +45,6 @@ use crate::{
         signals::Signals,
         standard_streams::{print_error, waiting},
     },
-    engine::{limits::TUNNEL_READ_BYTES, settings::Service},
 };
 
 /// Maximum length of a line from the node: enough for all rooms with all members, at 300 bytes per member.

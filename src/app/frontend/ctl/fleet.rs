@@ -16,6 +16,7 @@ use warren_base::{
     timeout::timeout,
 };
 use warren_model::features;
+use warren_tunnels::{Service, limits::FLEET_NODES};
 
 use super::{
     CtlError, RefusedCommand,
@@ -36,7 +37,7 @@ use crate::{
         },
     },
     base::standard_streams::{print_error, waiting},
-    engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
+    engine::api::Command,
 };
 
 /// Default time that `warren ctl --all` waits for the nodes of a fleet. A dial through a relay takes ten

@@ -22,6 +22,12 @@ use rustix::{
 use socket2::Socket;
 use warren_base::{on_thread, timeout::timeout};
 use warren_model::PeerName;
+use warren_tunnels::{
+    Audience, ForwardEnds, host_name,
+    limits::{TUNNEL_PATIENCE, TUNNEL_READ_BYTES},
+    ports,
+    proxy::PATH,
+};
 
 use super::{
     CtlError, address,
@@ -39,13 +45,7 @@ use crate::{
         },
     },
     base::standard_streams::{print_error, write},
-    engine::{
-        limits::{GOODBYE, TUNNEL_READ_BYTES},
-        ports,
-        proxy::autoconfig,
-        settings::{Audience, ForwardEnds, lan_service::host_name},
-        tunnels::limits::TUNNEL_PATIENCE,
-    },
+    engine::limits::GOODBYE,
 };
 
 /// For how long a proxy does not repeat an error. A browser makes several attempts for one page.
@@ -89,8 +89,7 @@ impl<'a> Route<'a> {
         }
         format!(
             "SOCKS5 proxy at {listen} into the network of {}; a browser can use http://{listen}{}",
-            self.name,
-            autoconfig::PATH
+            self.name, PATH
         )
     }
 }

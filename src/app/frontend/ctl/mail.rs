@@ -10,6 +10,7 @@ use std::{
 };
 
 use warren_model::PeerName;
+use warren_tunnels::limits;
 
 use super::{
     CtlError,
@@ -23,7 +24,6 @@ use super::{
 use crate::{
     app::frontend::json::{Object, Reading},
     base::standard_streams::waiting,
-    engine::tunnels::limits,
 };
 
 /// Sends a message, and prints its state. With `--wait`, also waits until it is held or delivered.

@@ -6,6 +6,7 @@
 use std::{thread, time::Duration};
 
 use tinyjson::JsonValue;
+use warren_peers::limits::PUNCHING_TIME;
 
 use super::{
     CtlError,
@@ -17,7 +18,7 @@ use super::{
 use crate::{
     app::frontend::{commands::AnswerContext, display, json::Reading, text::one_line},
     base::standard_streams::{print_error, waiting},
-    engine::api::{limits::PUNCHING_TIME, route::WhyRelayed},
+    engine::api::route::WhyRelayed,
 };
 
 /// Pause between two pings, as in ping(8).

@@ -4,19 +4,15 @@
 use std::os::unix::net::UnixStream;
 
 use tinyjson::JsonValue;
+use warren_model::Port;
+use warren_tunnels::{LanService, proxy::PATH};
 
 use super::{
     CtlError, connect, forward::Route, is_node_absent, own_node::started_or_running, print, print_json,
 };
-use crate::{
-    app::{
-        cli::Forward,
-        frontend::json::{Object, Reading},
-    },
-    engine::{
-        proxy::autoconfig,
-        settings::{Port, lan_service::LanService},
-    },
+use crate::app::{
+    cli::Forward,
+    frontend::json::{Object, Reading},
 };
 
 /// If no node is running, `start` starts a temporary one, which only has to read and write its files.
@@ -94,7 +90,7 @@ fn describe(forward: &JsonValue, is_removed: bool) -> String {
     if forward.has("error") {
         line += &format!("; not listening: {}", forward.text("error"));
     } else if is_proxy && listen.parse::<Port>().is_ok_and(|port| !port.addr.ip().is_unspecified()) {
-        line += &format!("; a browser can use http://{listen}{}", autoconfig::PATH);
+        line += &format!("; a browser can use http://{listen}{}", PATH);
     }
     line
 }

@@ -1,10 +1,9 @@
 //! Implements `warren wake`, which has a router send a Wake-on-LAN packet into its network.
 
+use warren_tunnels::{LanService, Service};
+
 use super::{CtlError, forward::node, limits, own_node::Start, print_json, print_progress};
-use crate::{
-    app::{cli::Wake, frontend::json::Upgrade},
-    engine::settings::{Service, lan_service::LanService},
-};
+use crate::app::{cli::Wake, frontend::json::Upgrade};
 
 pub(crate) fn wake_device(args: Wake, start: Start<'_>) -> Result<(), CtlError> {
     let service = Service::Lan(LanService::wake(&args.mac).map_err(CtlError::Usage)?);

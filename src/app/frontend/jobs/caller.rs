@@ -18,6 +18,7 @@ use std::{
 
 use smol::future::block_on;
 use warren_base::on_thread;
+use warren_tunnels::{Service, limits::FLEET_NODES};
 
 use self::{
     manifest::Manifest,
@@ -26,20 +27,17 @@ use self::{
     session::{Ending, Session},
 };
 use super::{places::SHARING_HINT, wire::Exit};
-use crate::{
-    app::{
-        cli::Exec,
-        frontend::{
-            ctl::{
-                CtlError,
-                any::{Claimed, Query, print_details},
-                client::ThrottlingWatch,
-                pubsub::{parse_timeout, seconds},
-            },
-            json::Reading,
+use crate::app::{
+    cli::Exec,
+    frontend::{
+        ctl::{
+            CtlError,
+            any::{Claimed, Query, print_details},
+            client::ThrottlingWatch,
+            pubsub::{parse_timeout, seconds},
         },
+        json::Reading,
     },
-    engine::{settings::Service, tunnels::limits::FLEET_NODES},
 };
 
 // The exit codes are those of `timeout` and of shells.

@@ -21,6 +21,9 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::StreamExt;
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{
+    Call, Calls, Failure, Reason, Service, limits::TUNNEL_CHANNELS, local_ports::RunningJob,
+};
 
 use self::{
     board::{Board, Change},
@@ -28,12 +31,7 @@ use self::{
 };
 use crate::{
     app::frontend::passing,
-    engine::{
-        api::{Call, Calls, Failure, Handle, Reason, Refusal, internal::StreamService},
-        local_ports::RunningJob,
-        settings::Service,
-        tunnels::limits::TUNNEL_CHANNELS,
-    },
+    engine::api::{Handle, Refusal, internal::StreamService},
 };
 
 /// The frontend of the jobs. Dropping it withdraws the service, and closes the waiting calls.

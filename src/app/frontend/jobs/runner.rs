@@ -56,6 +56,7 @@ use smol::future::block_on;
 pub use self::init::{INIT_ARGUMENT, InitCalls, run_init};
 use warren_base::{mutex::Mutex, on_thread};
 use warren_model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling};
+use warren_tunnels::local_ports::JOB_INIT_ARGUMENT;
 
 use self::{
     account::Account,
@@ -83,7 +84,6 @@ use crate::{
         },
     },
     base::{files::os_text, signals::Signals, standard_streams::print_error},
-    engine::local_ports::JOB_INIT_ARGUMENT,
 };
 
 // The node's ports recognise a job by the command line of its init.

@@ -31,6 +31,7 @@ use tinyjson::JsonValue;
 use warren_base::{delay::Delay, timeout::timeout};
 use warren_model::{PeerName, Room, profile};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{Reason, Service};
 
 use self::{
     call::{OpenCall, read_byte},
@@ -45,11 +46,10 @@ use crate::{
     },
     engine::{
         api::{
-            Handle, Reason, Refusal,
+            Handle, Refusal,
             boards::{BoardEvent, Scope},
         },
         requests::{self, PAUSES, RequestStream, framed::Framed},
-        settings::Service,
     },
 };
 

@@ -9,9 +9,10 @@ use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
 use warren_base::{base64, limits::COMMAND_WORD_BYTES};
 use warren_model::{
-    Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject, cursor::Cursor,
-    features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
+    Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Port, Role, Room, Subject,
+    cursor::Cursor, features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
 };
+use warren_tunnels::Service;
 
 use super::{
     BadLine,
@@ -23,7 +24,7 @@ use crate::{
     engine::{
         api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
         rooms::limits::BATCH_MESSAGES,
-        settings::{AddressError, Port, Service},
+        settings::AddressError,
     },
 };
 

@@ -1,10 +1,8 @@
 //! Encodes the lasting forwards and proxies of a node as JSON.
 
+use warren_tunnels::{Audience, ForwardRule, ForwardStatus};
+
 use super::object::Object;
-use crate::engine::{
-    api::ForwardStatus,
-    settings::{Audience, ForwardRule},
-};
 
 pub(super) fn forward(status: &ForwardStatus) -> String {
     let ForwardRule { peer, ends } = &status.rule;

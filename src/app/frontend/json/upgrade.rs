@@ -3,17 +3,14 @@
 //! commands for a fleet of nodes use upgrades.
 
 use tinyjson::JsonValue;
-use warren_model::{PeerName, grantee::Grantee, naming::Naming};
+use warren_model::{PeerName, Port, grantee::Grantee, limits::GRANTS, naming::Naming};
+use warren_tunnels::Service;
 
 use super::{
     BadLine, Fields, Reading,
     fields::{quote, value},
     object::Object,
     value::string,
-};
-use crate::engine::{
-    limits,
-    settings::{Port, Service},
 };
 
 /// An upgrade request, such as `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.
@@ -133,9 +130,7 @@ impl UpgradeLine {
             "open" if service()?.is_udp() => Err(bad("a UDP port needs a local port")),
             "open" => Ok(Upgrade::Open(peer()?, service()?)),
             "forward" => Ok(Upgrade::Forward(peer()?, service()?, value("listen", object.text("listen"))?)),
-            "serve" | "answer" if object.list("from").len() > limits::GRANTS => {
-                Err(bad("'from' has too many peers"))
-            }
+            "serve" | "answer" if object.list("from").len() > GRANTS => Err(bad("'from' has too many peers")),
             "request" => Ok(Upgrade::Request),
             word @ ("serve" | "answer") => {
                 let mut from = Vec::new();

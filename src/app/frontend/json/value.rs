@@ -6,9 +6,9 @@
 use std::{collections::HashMap, fmt::Write as _};
 
 use tinyjson::{JsonParseError, JsonValue};
-use warren_model::scan;
+use warren_model::{limits::GRANTS, scan};
 
-use crate::{app::frontend::limits, engine::limits::GRANTS};
+use crate::app::frontend::limits;
 
 /// Maximum number of values in a command, those of inner arrays and objects included. A command has few
 /// fields, but a client may add its own, and an upgrade has two lists of up to `GRANTS` entries.

@@ -21,12 +21,10 @@ use warren_base::{
 };
 use warren_model::features;
 use warren_net::internal::named_hosts::{HostState, NamedHost};
+use warren_peers::relay_services;
 
 use super::process::Usage;
-use crate::engine::{
-    api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot},
-    relay_services,
-};
+use crate::engine::api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot};
 
 /// Encodes all metrics as text.
 pub(super) fn encode(

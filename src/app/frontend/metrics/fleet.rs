@@ -7,6 +7,7 @@ use std::os::fd::OwnedFd;
 
 use libp2p::PeerId;
 use warren_base::timeout::timeout;
+use warren_tunnels::{OpenChannel, Service};
 
 use super::{metrics_response, own_metrics};
 use crate::{
@@ -15,10 +16,7 @@ use crate::{
         json, limits,
         stdio::{Lines, Output},
     },
-    engine::{
-        api::{Command, Handle, OpenChannel, TunnelCommand},
-        settings::Service,
-    },
+    engine::api::{Command, Handle, TunnelCommand},
 };
 
 /// Maximum size of the metrics of one node of a fleet. A node with the maximum number of rooms needs less

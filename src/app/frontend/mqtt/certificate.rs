@@ -13,13 +13,12 @@ use warren_base::{
     faults::{FaultList, Kind, faults},
     on_thread,
 };
+use warren_model::limits::NAMED_RETRY_MOST;
 use warren_net::internal::transport::ServerConfig;
+use warren_tunnels::local_ports::GuardedSocket;
 
 use super::{MqttServer, Server};
-use crate::{
-    base::logs,
-    engine::{limits::NAMED_RETRY_MOST, local_ports::GuardedSocket, settings::mqtt::CertificateFiles},
-};
+use crate::{base::logs, engine::settings::mqtt::CertificateFiles};
 
 /// The subject under which the fault is reported.
 const SUBJECT: &str = "--mqtt-cert";

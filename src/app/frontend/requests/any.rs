@@ -12,6 +12,7 @@ use std::{
 use futures::FutureExt;
 use tinyjson::JsonValue;
 use warren_base::{flat::FlatMap, mutex::Mutex};
+use warren_tunnels::Service;
 
 use super::{Device, Failed, Requests, SMALL_BYTES};
 use crate::{
@@ -25,7 +26,6 @@ use crate::{
             boards::{Announced, BoardEvent, Candidate, Presence},
         },
         requests::{KeptStreams, Mode, Order, PAUSES, Request, RequestError, RequestStream},
-        settings::Service,
     },
 };
 

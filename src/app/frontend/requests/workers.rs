@@ -21,15 +21,14 @@ use socket2::Socket;
 use warren_base::{mutex::Mutex, timeout::timeout};
 use warren_model::{grantee::Grantee, naming::Naming};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{Call, Calls, Duplex, Failure, Reason, Service, limits::TUNNEL_CHANNELS};
 
 use crate::{
     app::frontend::passing,
     engine::{
-        api::{Call, Calls, Failure, Handle, Reason, Refusal, duplex::Duplex, internal::StreamService},
+        api::{Handle, Refusal, internal::StreamService},
         boards::failures::Failures,
         requests::{WORKER_START, framed::Framed},
-        settings::Service,
-        tunnels::limits::TUNNEL_CHANNELS,
     },
 };
 

@@ -72,7 +72,7 @@ mod tests {
         let sources = [
             include_str!("../../../engine/api/advice.rs"),
             include_str!("../../../engine/contacts.rs"),
-            include_str!("../../../engine/meeting/obstacle.rs"),
+            include_str!("../../../../crates/peers/src/meeting/obstacle.rs"),
             include_str!("../../../engine/node/contacts.rs"),
             include_str!("../../../engine/node/meeting.rs"),
             include_str!("../../../engine/node/pairing.rs"),

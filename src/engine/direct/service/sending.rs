@@ -14,6 +14,7 @@ use warren_net::internal::{
     connections::address_book::Source,
     protocols::{Lease, frame},
 };
+use warren_peers::Connections;
 
 use super::{Mail, Outcome, admit};
 use crate::engine::{
@@ -25,7 +26,6 @@ use crate::engine::{
         wire::{Card, Request, Verdict},
     },
     directory::{Directory, Seen},
-    peering::Connections,
 };
 
 /// The rate limit for typing notifications to one peer.

@@ -2,10 +2,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use crate::engine::{
-    settings::{Port, contacts::Permission, subnet::Subnet},
-    tunnels::lan::is_own,
-};
+use warren_model::{Permission, Port, Subnet};
+use warren_tunnels::lan::is_own;
 
 /// Whether two permissions lead to a common port or service.
 pub(super) fn overlap(a: Permission, b: Permission) -> bool {

@@ -7,9 +7,10 @@ use warren_model::{Room, metrics::Metrics, room_members::RoomMembers};
 use warren_net::internal::{
     connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks,
 };
+use warren_peers::Connections;
 
 use super::behaviour::Behaviour;
-use crate::engine::{peering::Connections, settings::Config};
+use crate::engine::settings::Config;
 
 pub(super) struct Dht;
 

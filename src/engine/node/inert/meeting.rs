@@ -7,12 +7,10 @@ use std::{net::IpAddr, time::Instant};
 use libp2p::{Swarm, identity::Keypair};
 use warren_model::room_members::RoomMembers;
 use warren_net::internal::{nat::Traversal, transport::Side};
+use warren_peers::{Connections, meeting::Meeting};
 
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
-use crate::engine::{
-    api::MainlineStatus, contacts::Paired, meeting::Meeting, pairing::Pairing, peering::Connections,
-    settings::Config,
-};
+use crate::engine::{api::MainlineStatus, contacts::Paired, pairing::Pairing, settings::Config};
 
 /// The same fields as in `node/meeting.rs`, so that callers compile unchanged. None of them is read.
 pub(super) struct Context<'a> {

@@ -4,12 +4,9 @@
 //! room, and [`RECEIPT`]. The second and third may be empty.
 
 use libp2p::PeerId;
-use warren_model::{Invitation, Nick, roster_name::RosterName};
+use warren_model::{Invitation, Nick, Permission, roster_name::RosterName};
 
-use crate::engine::{
-    node::{limits, nick_of},
-    settings::contacts::Permission,
-};
+use crate::engine::node::{limits, nick_of};
 
 /// The word by which a sender announces that it acknowledges the host's verdict. A host of the previous
 /// release refuses a guest without it.

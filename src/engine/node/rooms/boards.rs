@@ -7,6 +7,7 @@ use libp2p::PeerId;
 use warren_base::flat::FlatMap;
 use warren_model::{PeerName, Role, Room, features, grantee::Grantee, label};
 use warren_private::PrivateError;
+use warren_tunnels::Tunnels;
 
 use super::{
     RoomServices,
@@ -24,7 +25,6 @@ use crate::engine::{
     node::{client::Client, parts::Parts},
     rooms::limits::PRESENCE_INTERVAL,
     settings::Config,
-    tunnels::Tunnels,
 };
 
 /// How long after its start a member may still be unknown to the others. Each of them answers its first

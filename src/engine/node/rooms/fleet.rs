@@ -20,6 +20,7 @@ use warren_model::{
 };
 use warren_net::internal::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of};
 use warren_private::{PrivateError, Roster, invitation_id};
+use warren_tunnels::limits::FLEET_NODES;
 
 use super::RoomServices;
 use crate::engine::{
@@ -35,7 +36,6 @@ use crate::engine::{
     node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
     rooms::Rooms,
     settings::Config,
-    tunnels::limits::FLEET_NODES,
 };
 
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);

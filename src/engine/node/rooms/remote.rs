@@ -2,13 +2,12 @@
 //!
 //! Neither an operator nor the web page has the permissions that the node's user has on its machine.
 
-use warren_model::{Role, Room, features, grantee::Grantee};
+use warren_model::{Permission, Role, Room, features, grantee::Grantee};
 
 use super::RoomServices;
 use crate::engine::{
     api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
     node::{client::Origin, parts::Parts},
-    settings::contacts::Permission,
 };
 
 const GRANTS_EXEC: &str =

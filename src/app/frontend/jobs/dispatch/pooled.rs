@@ -13,18 +13,12 @@ use std::{
 use libp2p::PeerId;
 use warren_base::delay::Delay;
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{Call, Service, limits::TUNNEL_CHANNELS};
 
 use super::exchange::{Greeting, OFFER, OFFER_TIME, REQUEST_BYTES, Request};
 use crate::{
     app::frontend::jobs::wire::SILENCE,
-    engine::{
-        api::{
-            Call,
-            boards::{BoardEvent, Hold},
-        },
-        settings::Service,
-        tunnels::limits::TUNNEL_CHANNELS,
-    },
+    engine::api::boards::{BoardEvent, Hold},
 };
 
 /// The pooled calls of one service, oldest first.

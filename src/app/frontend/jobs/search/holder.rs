@@ -20,6 +20,7 @@ use libp2p::PeerId;
 use smol::future::or;
 use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_tunnels::{Reason, Service};
 
 use super::{
     answer,
@@ -33,11 +34,8 @@ use crate::{
         json::Object,
     },
     engine::{
-        api::{Handle, Reason},
-        settings::{
-            Service,
-            jobs::{ABSENCE, STOP_TIME},
-        },
+        api::Handle,
+        settings::jobs::{ABSENCE, STOP_TIME},
     },
 };
 

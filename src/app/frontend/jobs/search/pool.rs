@@ -11,14 +11,12 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::profile::Profile;
+use warren_tunnels::Reason;
 
 use crate::{
     app::frontend::jobs::dispatch::exchange::Greeting,
     engine::{
-        api::{
-            Reason,
-            boards::{Announced, Candidate, Candidates, Presence, Suspect},
-        },
+        api::boards::{Announced, Candidate, Candidates, Presence, Suspect},
         settings::jobs::ABSENCE,
     },
 };
