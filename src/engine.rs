@@ -19,7 +19,6 @@ pub(crate) mod node;
 pub(crate) mod pairing;
 pub(crate) mod pulse;
 pub(crate) mod requests;
-pub(crate) mod rooms;
 pub(crate) mod settings;
 pub(crate) mod state_dir;
 pub(crate) mod transfers;

@@ -46,10 +46,9 @@ pub mod limits {
             limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
         },
         engine::{
-            api::limits::{EVENT_BYTES, HISTORY_SHOWN_MOST},
+            api::limits::HISTORY_SHOWN_MOST,
             direct::limits::TYPING_INTERVAL,
-            limits::{CONTROL_EVENT_BYTES, FILE_BYTES, KEY_LOCK_OF_CLIENT},
-            rooms::limits::{PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
+            limits::{FILE_BYTES, KEY_LOCK_OF_CLIENT},
             settings::limits::MQTT_USERS_BYTES,
             transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
         },
@@ -77,10 +76,13 @@ pub mod limits {
         DHT_PROVIDE_FIRST, DHT_PROVIDE_MOST, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
     };
     pub use warren_private::limits::PRIVATE_MEMBERS;
+    pub use warren_rooms::limits::{
+        CONTROL_EVENT_BYTES, EVENT_BYTES, PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER,
+    };
 }
 
 pub mod members {
-    pub use crate::engine::rooms::members::{Announcer, MemberChange, Members, Sign, answer_chance};
+    pub use warren_rooms::{Announcer, MemberChange, Members, Sign, answer_chance};
 }
 
 pub mod private {

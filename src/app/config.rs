@@ -21,12 +21,13 @@ use warren_gossip::internal::{
     limits::{MESH, MESH_DEGREES},
 };
 use warren_model::{
-    DiskKeep, Invitation, Keep, OfflineAfter, features, limits::TEXT_BYTES, profile, spelling,
+    DEFAULT_ROOM, DiskKeep, Invitation, Keep, OfflineAfter, features, limits::TEXT_BYTES, profile, spelling,
 };
 use warren_net::internal::{
     discovery::dht_query::DhtNetwork, limits::ADDRESSES, nat::limits::STUN_SERVER_NAMES, scope::Prefix,
     server_name::ServerName, transport::TransportSet,
 };
+use warren_rooms::limits::AUTHOR_RATE_MOST;
 
 use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
 use crate::{
@@ -35,25 +36,22 @@ use crate::{
         limits,
     },
     base::{files::os_text, logs::LogConfig, standard_streams::print_error},
-    engine::{
-        rooms::limits::AUTHOR_RATE_MOST,
-        settings::{
-            Config, ConfigSource, DEFAULT_ROOM, IdentitySource, access, at_most,
-            common::CommonSettings,
-            error::ConfigError,
-            file_rule,
-            jobs::BoardSettings,
-            keep,
-            mainline::MainlineConfig,
-            path,
-            rooms::{NamedRooms, named_rooms},
-            service::{self, control, log_format},
-            sites::web_hosts,
-            state::{Kept, usual_state_dir},
-            sync,
-            transports::{everywhere, transports, web_origins},
-            tunnels::{forward_rules, tunnel_config},
-        },
+    engine::settings::{
+        Config, ConfigSource, IdentitySource, access, at_most,
+        common::CommonSettings,
+        error::ConfigError,
+        file_rule,
+        jobs::BoardSettings,
+        keep,
+        mainline::MainlineConfig,
+        path,
+        rooms::{NamedRooms, named_rooms},
+        service::{self, control, log_format},
+        sites::web_hosts,
+        state::{Kept, usual_state_dir},
+        sync,
+        transports::{everywhere, transports, web_origins},
+        tunnels::{forward_rules, tunnel_config},
     },
 };
 

@@ -15,11 +15,12 @@ use warren_model::large;
 use warren_net::internal::connections::upkeep;
 pub use warren_tunnels::fuzzing::session::tunnel;
 
+use warren_net::internal as net;
+
 use crate::{
     app::frontend,
-    engine::{backup, node, rooms, transfers},
+    engine::{backup, node, transfers},
 };
-use warren_net::internal as net;
 
 /// Parsers that share a target. The first byte of an input selects one.
 pub struct Target(&'static [Parser]);
@@ -84,7 +85,7 @@ pub const PEERS: Target = Target(&[
 
 /// The contents of signed envelopes, the comparison of histories, and the rosters of private rooms.
 pub const ROOMS: Target = Target(&[
-    (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
+    (warren_rooms::fuzzing::envelopes, warren_rooms::fuzzing::samples),
     (warren_history::fuzzing::stream, warren_history::fuzzing::samples),
     (warren_private::fuzzing::theft, warren_private::fuzzing::thefts),
     (warren_private::fuzzing::word, warren_private::fuzzing::words),
@@ -105,10 +106,10 @@ pub const STATE: Target = Target(&[
     (backup::fuzzing::key_or_places, backup::fuzzing::keys_and_places),
     (node::fuzzing::contacts, node::fuzzing::contact_files),
     (node::fuzzing::rooms, node::fuzzing::room_files),
-    (rooms::fuzzing::stored::list, rooms::fuzzing::stored::lists),
-    (rooms::fuzzing::stored::ending, rooms::fuzzing::stored::endings),
+    (warren_rooms::fuzzing::stored::list, warren_rooms::fuzzing::stored::lists),
+    (warren_rooms::fuzzing::stored::ending, warren_rooms::fuzzing::stored::endings),
     (crate::engine::leaves::fuzzing::file, crate::engine::leaves::fuzzing::files),
-    (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
+    (warren_rooms::fuzzing::stored::outbox::record, warren_rooms::fuzzing::stored::outbox::records),
     (warren_private::fuzzing::file::read, warren_private::fuzzing::file::samples),
     (system::address_book, system::address_books),
     (warren_tunnels::fuzzing::forwards::file, warren_tunnels::fuzzing::forwards::files),
@@ -126,10 +127,10 @@ pub const TYPED: Target = Target(&[
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
     (frontend::fuzzing::ssh_options, frontend::fuzzing::ssh_lines),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
-    (warren_tunnels::fuzzing::proxy::client, warren_tunnels::fuzzing::proxy::clients),
-    (warren_tunnels::fuzzing::proxy::chunks, warren_tunnels::fuzzing::proxy::chunked_bodies),
-    (warren_tunnels::fuzzing::proxy::response, warren_tunnels::fuzzing::proxy::responses),
-    (warren_tunnels::fuzzing::proxy::networks, warren_tunnels::fuzzing::proxy::network_lists),
+    (warren_tunnels::proxy::fuzzing::client, warren_tunnels::proxy::fuzzing::clients),
+    (warren_tunnels::proxy::fuzzing::chunks, warren_tunnels::proxy::fuzzing::chunked_bodies),
+    (warren_tunnels::proxy::fuzzing::response, warren_tunnels::proxy::fuzzing::responses),
+    (warren_tunnels::proxy::fuzzing::networks, warren_tunnels::proxy::fuzzing::network_lists),
 ]);
 
 impl Target {

@@ -34,6 +34,7 @@ use warren_model::{
     spelling,
 };
 use warren_net::internal::transport::proxy::Proxy;
+use warren_rooms::limits::DELIVERY_LOOK;
 use warren_tunnels::ports;
 
 use self::{named::PendingServer, supervisor::Deadline};
@@ -68,9 +69,9 @@ use crate::{
     engine::{
         api::{Command, Handle},
         backup::places,
-        limits::{DELIVERY_LOOK, GOODBYE, KEY_LOCK_OF_CLIENT},
+        limits::{GOODBYE, KEY_LOCK_OF_CLIENT},
         node::{Node, StartFault},
-        settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
+        settings::{self, Config, ConfigError, IdentitySource, name_notes::name_notes},
         state_dir::{
             NoKey,
             token_permissions::{self, TokenPermissions},
@@ -331,7 +332,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
-    config.name_notes = NameNotes::of(&config);
+    config.name_notes = name_notes(&config);
     config.source.is_service = !config.stdin && !config.source.forbids_remembering;
     if features::HISTORY.is_built {
         // Decide what the node remembers across restarts.

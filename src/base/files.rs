@@ -4,7 +4,6 @@
 pub(crate) mod archive;
 pub(crate) mod backup_mark;
 pub(crate) mod exceptions;
-pub(crate) mod name;
 pub(crate) mod packer;
 pub(crate) mod photo;
 pub(crate) mod secrets;

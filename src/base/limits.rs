@@ -20,10 +20,6 @@ pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
 /// names take.
 pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 
-/// Maximum length of a file name in UTF-8 bytes. File systems allow 255, and a number is added if the name is
-/// taken.
-pub(crate) const FILE_NAME_BYTES: usize = 240;
-
 /// Maximum length of the text that lists a folder's omitted and renamed files: about 70 files. Each listed
 /// transfer keeps this text in memory.
 pub(crate) const EXCEPTIONS_BYTES: usize = 4096;

@@ -12,10 +12,9 @@ use warren_model::{
     leaf::{LeafRoom, LinkState},
     space::BrokerStorage,
 };
+use warren_rooms::{EventReader, Retained, SendMode, Start};
 
-use crate::engine::api::{
-    Answer, Command, EventReader, Handle, Refusal, SendMode, Start, internal::Retained, typed::Joined,
-};
+use crate::engine::api::{Answer, Command, Handle, Refusal, typed::Joined};
 
 /// The future answer to a command. The command is not sent until the future is first polled.
 pub(crate) type Reply<T = Answer> = Boxed<Result<T, Refusal>>;
@@ -41,7 +40,7 @@ impl RoomClient {
     /// queue the next one. It yields the future of the answer.
     pub(crate) fn enqueue(&self, content: Content, mode: SendMode) -> Boxed<Result<Reply, Refusal>> {
         let node = self.node.clone();
-        let command = mode.apply(Command::Send { room: Some(self.room.clone()), content });
+        let command = Command::Send { room: Some(self.room.clone()), content }.in_mode(mode);
         Box::pin(async move {
             let answer = node.enqueue(command).await?;
             Ok(Box::pin(async move { answer.recv().await.unwrap_or(Err(Refusal::Ended)) }) as Reply)

@@ -8,14 +8,19 @@ use std::{
     task::{Context, Poll, ready},
     time::SystemTime,
 };
+use warren_rooms::RoomError;
 
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future::Boxed;
-use warren_model::{MessageId, Nick};
+use warren_model::{
+    MessageId, Nick,
+    event::{Direct, Event, MailState},
+};
+use warren_rooms::EventReader;
 
 use super::{Error, ErrorKind, Result, Warren, message::time};
-use crate::engine::api::{Direct, Event, EventReader, MailState, Refusal};
+use crate::engine::api::Refusal;
 
 /// A text that a peer has sent to this node only. The node has checked its signature.
 #[derive(Clone, Debug)]
@@ -55,7 +60,7 @@ impl Warren {
         self.check_running().await?;
         match self.new_client().send_direct(peer, text.into()).await {
             Ok(direct) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
-            Err(Refusal::Mail(why)) if why.contains(Refusal::OUTBOX_FULL) => {
+            Err(Refusal::Mail(why)) if why.contains(RoomError::OUTBOX_FULL) => {
                 Err(Error::new(ErrorKind::Limit, why))
             }
             Err(Refusal::Mail(why)) => Err(Error::invalid(why)),

@@ -4,6 +4,7 @@ use std::{fmt, io};
 
 use warren_model::{MuteError, features::Feature, redaction::hide_secrets};
 use warren_private::PrivateError;
+use warren_rooms::RoomError;
 
 use super::Gap;
 use crate::engine::{api::Refusal, settings::ConfigError, state_dir::NoKey};
@@ -156,34 +157,39 @@ impl From<Error> for io::Error {
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         let kind = match &refusal {
-            Refusal::Private(PrivateError::Closed(room)) => {
+            Refusal::Room(RoomError::Private(PrivateError::Closed(room))) => {
                 let why = format!("the private room '{room}' is not open yet: no member was reached");
                 return Error::new(ErrorKind::NoMembers, why);
             }
             Refusal::Ended | Refusal::Stopping => {
                 return Error::new(ErrorKind::Stopped, "the node has ended");
             }
-            Refusal::NoPeers(_) => ErrorKind::NoMembers,
-            Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => ErrorKind::NotInRoom,
-            Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
-            Refusal::TooManyRooms | Refusal::Private(PrivateError::TooManyInvitations) => ErrorKind::Limit,
-            Refusal::EmptyText
-            | Refusal::RecoveryCode
+            Refusal::Room(RoomError::NoPeers(_)) => ErrorKind::NoMembers,
+            Refusal::Room(RoomError::NotInRoom(_) | RoomError::NoRoom | RoomError::WhichRoom(_)) => {
+                ErrorKind::NotInRoom
+            }
+            Refusal::Room(RoomError::TooLong(_)) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
+            Refusal::Room(RoomError::TooManyRooms | RoomError::Private(PrivateError::TooManyInvitations)) => {
+                ErrorKind::Limit
+            }
+            Refusal::Room(RoomError::EmptyText | RoomError::RecoveryCode)
             | Refusal::Dial { .. }
             | Refusal::PeerName(_)
             | Refusal::Mute(MuteError::Name(_))
             | Refusal::Itself(_)
-            | Refusal::Private(PrivateError::NotPrivate(_))
-            | Refusal::NotAMember(_) => ErrorKind::Invalid,
-            Refusal::Private(PrivateError::NameTaken(_)) => ErrorKind::InUse,
-            Refusal::Private(PrivateError::NotAdmitted(_))
-            | Refusal::Withheld { .. }
-            | Refusal::Private(PrivateError::NotOwner(_))
-            | Refusal::Private(PrivateError::Expired(_))
-            | Refusal::IsOwner(_) => ErrorKind::Denied,
-            Refusal::Undelivered(_) | Refusal::NoPayload(_) => ErrorKind::Undelivered,
+            | Refusal::Room(RoomError::Private(PrivateError::NotPrivate(_)) | RoomError::NotAMember(_)) => {
+                ErrorKind::Invalid
+            }
+            Refusal::Room(RoomError::Private(PrivateError::NameTaken(_))) => ErrorKind::InUse,
+            Refusal::Room(
+                RoomError::Private(PrivateError::NotAdmitted(_))
+                | RoomError::Withheld { .. }
+                | RoomError::Private(PrivateError::NotOwner(_) | PrivateError::Expired(_))
+                | RoomError::IsOwner(_),
+            ) => ErrorKind::Denied,
+            Refusal::Room(RoomError::Undelivered(_)) | Refusal::NoPayload(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,
-            Refusal::NotBuilt(_) | Refusal::NoQueue(_) => ErrorKind::Unsupported,
+            Refusal::NotBuilt(_) | Refusal::Room(RoomError::NoQueue(_)) => ErrorKind::Unsupported,
             _ => ErrorKind::Other,
         };
         Error::new(kind, refusal)

@@ -10,9 +10,10 @@ use std::{
 
 use futures::StreamExt;
 use libp2p::{Multiaddr, PeerId};
+use warren_model::event;
+use warren_rooms::{EventReader, Item};
 
 use super::{Peer, Warren};
-use crate::engine::api::{self, EventReader, Item};
 
 /// The events of a node, from [`Warren::events`]. It is also a [`futures::Stream`].
 #[must_use = "dropping it ends the events"]
@@ -133,28 +134,28 @@ impl fmt::Debug for Events {
 }
 
 /// Returns the public form of an engine event, or `None` if the library does not expose it.
-fn convert(event: &api::Event) -> Option<Event> {
+fn convert(event: &event::Event) -> Option<Event> {
     Some(match event {
-        api::Event::Listening(addr) => Event::Listening { addr: addr.clone() },
-        api::Event::PeerConnected { peer, is_relayed, .. } => {
+        event::Event::Listening(addr) => Event::Listening { addr: addr.clone() },
+        event::Event::PeerConnected { peer, is_relayed, .. } => {
             Event::Connected { peer: *peer, is_relayed: *is_relayed }
         }
-        api::Event::PeerDisconnected { peer, .. } => Event::Disconnected { peer: *peer },
-        api::Event::RoomOpened(room) => Event::RoomOpened { room: room.to_string() },
-        api::Event::MemberJoined { room, peer, nick } => {
+        event::Event::PeerDisconnected { peer, .. } => Event::Disconnected { peer: *peer },
+        event::Event::RoomOpened(room) => Event::RoomOpened { room: room.to_string() },
+        event::Event::MemberJoined { room, peer, nick } => {
             Event::MemberJoined { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
         }
-        api::Event::MemberRenamed { room, peer, nick } => {
+        event::Event::MemberRenamed { room, peer, nick } => {
             Event::MemberRenamed { room: room.to_string(), member: Peer::new(*peer, Some(nick.clone())) }
         }
-        api::Event::MemberLeft { room, peer, nick, .. } => {
+        event::Event::MemberLeft { room, peer, nick, .. } => {
             Event::MemberLeft { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
         }
-        api::Event::OwnersChanged(changed) => {
+        event::Event::OwnersChanged(changed) => {
             let changed = changed.get()?;
             Event::OwnersChanged { room: changed.room.to_string(), text: changed.message.clone() }
         }
-        api::Event::Problem(text) => Event::Warning { text: text.clone() },
+        event::Event::Problem(text) => Event::Warning { text: text.clone() },
         _ => return None,
     })
 }

@@ -18,18 +18,16 @@ use warren_base::delay::Delay;
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{self as model, Content, Data, PeerName, Role, features, roster_name::RosterName};
 use warren_private::PrivateError;
+use warren_rooms::{Earlier, Paging, RoomError, SendMode, limits::BATCH_MESSAGES};
 
 use super::{
     Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
     limits,
 };
-use crate::engine::{
-    api::{
-        Command, Earlier, Handle, Paging, Refusal, SendMode,
-        limits::SEND_BYTES,
-        typed::{Joined, SentMessages},
-    },
-    rooms::limits::BATCH_MESSAGES,
+use crate::engine::api::{
+    Command, Handle, Refusal,
+    limits::SEND_BYTES,
+    typed::{Joined, SentMessages},
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
@@ -212,7 +210,7 @@ impl Room {
     pub async fn members(&self) -> Result<Vec<Peer>> {
         let rooms = self.node.new_client().rooms().await?;
         let room = rooms.into_iter().find(|info| info.room == self.client.room);
-        let members = room.ok_or_else(|| Refusal::NotInRoom(self.id()))?.members;
+        let members = room.ok_or_else(|| Refusal::from(RoomError::NotInRoom(self.id())))?.members;
         Ok(members.into_iter().map(|(id, nick)| Peer::new(id, nick)).collect())
     }
 
@@ -308,7 +306,7 @@ impl Room {
     fn check_joined(&self) -> Result<()> {
         match self.node.handle().room(Some(&self.client.room)) {
             Some((_, is_private)) if is_private == self.is_private => Ok(()),
-            _ => Err(Refusal::NotInRoom(self.id()).into()),
+            _ => Err(Refusal::from(RoomError::NotInRoom(self.id())).into()),
         }
     }
 
@@ -330,7 +328,10 @@ impl Room {
             self.add_unconfirmed(count as u32);
             sent += count;
             if let Some(refusal) = refusal
-                && !matches!(*refusal, Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_)))
+                && !matches!(
+                    *refusal,
+                    Refusal::Room(RoomError::NoPeers(_) | RoomError::Private(PrivateError::Closed(_)))
+                )
             {
                 return Err(Error::from(*refusal).after_sending(sent));
             }
@@ -363,9 +364,9 @@ impl Room {
             self.node.check_running().await?;
             let attempt_began = Instant::now();
             let command = Command::Send { room: Some(self.id()), content: content.clone() };
-            match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
+            match self.client.ask(command.in_mode(self.mode_after(began.elapsed()))).await {
                 Ok(_) => break,
-                Err(Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_)))
+                Err(Refusal::Room(RoomError::NoPeers(_) | RoomError::Private(PrivateError::Closed(_))))
                     if began.elapsed() < self.patience =>
                 {
                     // Each attempt with a large payload keeps the node busy, so the pause grows with the

@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use libp2p::PeerId;
 use warren_model::{self as model, Nick, PeerName, features, invitation::terms::Terms};
+use warren_rooms::CodeRequest;
 
 use super::{Error, Invitation, Result, Room};
 use crate::engine::api::{
     Command, Refusal,
-    roster::{CodeRequest, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
+    roster::{RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
 };
 
 /// The list of who may read a private room, as far as this node knows, from [`Room::roster`].

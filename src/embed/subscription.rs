@@ -20,10 +20,11 @@ use warren_model::{
         self,
         saved::{ReadValue, ReadValues, SavedCursor},
     },
+    event::Event,
 };
+use warren_rooms::{EventReader, Item};
 
 use super::{Error, Result, Warren, gap::Gap, large, message::Message};
-use crate::engine::api::{self, Event, EventReader, Item};
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
 /// also a [`futures::Stream`].
@@ -99,18 +100,18 @@ impl Start {
     }
 
     /// Returns the engine's starting point, and the retained messages that were read if those come first.
-    fn into_engine_start(self) -> (api::Start, Option<ReadValues>) {
+    fn into_engine_start(self) -> (warren_rooms::Start, Option<ReadValues>) {
         match self {
-            Start::Now => (api::Start::Now, None),
-            Start::Retained => (api::Start::Now, Some(ReadValues::default())),
+            Start::Now => (warren_rooms::Start::Now, None),
+            Start::Retained => (warren_rooms::Start::Now, Some(ReadValues::default())),
             Start::Since(time) => {
                 let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), None)
+                (warren_rooms::Start::Since(ms.try_into().unwrap_or(u64::MAX)), None)
             }
-            Start::Cursor(Cursor(saved)) => (api::Start::Cursor(saved.cursor), saved.retained),
+            Start::Cursor(Cursor(saved)) => (warren_rooms::Start::Cursor(saved.cursor), saved.retained),
             Start::WithLate(start) => {
                 let (start, retained) = start.into_engine_start();
-                (api::Start::WithLate(Box::new(start)), retained)
+                (warren_rooms::Start::WithLate(Box::new(start)), retained)
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Checks the limits that have to agree between the crates of the network, which do not know each other.
+//! Checks the limits that have to agree between crates that do not know each other.
 
 use warren_gossip::internal::limits::{
     DEAD_LINK, GOSSIP_RPC_BYTES, MESH, STALLED_IF_SLOW, TOPICS, TRANSPORT_WINDOW, served,
@@ -12,6 +12,8 @@ use warren_net::internal::{
         QUIC_IDLE, QUIC_KEEP_ALIVE_ACCEPTED, QUIC_STREAM_WINDOW, TCP_KEEP_INTERVAL, TCP_UNACKED,
     },
 };
+use warren_peers::limits::SILENT_CANDIDATE;
+use warren_rooms::limits::{PRESENCE_DELAY, PRESENCE_INTERVAL};
 
 // Each room needs one gossip topic and one key in the DHT.
 const _: () = assert!(TOPICS == ROOMS && DHT_KEYS_PER_PROVIDER == ROOMS);
@@ -34,3 +36,5 @@ const _: () = assert!(QUIC_STREAM_WINDOW as usize > 2 * GOSSIP_RPC_BYTES);
 
 // QUIC has to notice a dead link within `DEAD_LINK`, too.
 const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() + QUIC_IDLE.as_millis() < DEAD_LINK.as_millis());
+
+const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());

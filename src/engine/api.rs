@@ -12,44 +12,28 @@ pub(crate) mod boards;
 mod broker;
 mod command;
 mod contacts;
-pub(crate) mod delivery;
 pub(crate) mod devices;
 pub(crate) mod directions;
-mod event;
-pub(crate) mod event_bus;
-pub(crate) mod feed;
-pub(crate) mod filter;
 pub(crate) mod internal;
 mod large;
-mod lead;
 pub(crate) mod limits;
-pub(crate) mod log_page;
 mod mail;
 mod mainline;
-mod outbox;
-pub(super) mod overtaking;
-mod paging;
 mod pairing;
 mod part;
 mod payload;
 mod proxies;
-pub(super) mod queue;
 mod refusal;
 mod requests;
-pub(crate) mod revising;
 pub(crate) mod roster;
 pub(crate) mod route;
 mod scanning;
-pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;
-pub(crate) mod start_point;
 mod status;
-mod superseded;
 pub(crate) mod transfers;
 mod tunnels;
 pub(crate) mod typed;
-mod unpacking;
 
 use std::{
     net::SocketAddr,
@@ -58,41 +42,35 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
 };
+use warren_rooms::{ReviseAction, limits::EVENT_BYTES};
 
 use async_channel::{Receiver, Sender};
+use warren_model::event::Event;
+use warren_rooms::{EventBus, EventReader, RoomError};
 
 pub use self::advice::Forwarding;
+pub(crate) use self::status::{Diagnosis, PeerInfo};
 pub(crate) use self::{
     advice::Picture,
-    event_bus::{EventBus, EventReader},
-    mail::{Direct, MailCommand, MailEvent, MailState},
+    mail::MailCommand,
     requests::Requests,
     snapshot::*,
-    transfers::{FileCommand, Transfer, TransferState},
+    transfers::FileCommand,
     tunnels::{ForwardCommand, TunnelCommand},
 };
 pub(crate) use self::{
     command::ClientTask,
     contacts::{ContactCommand, Holder},
-    event::{Audience, WholeEnvelope},
     mainline::MainlineStatus,
-    outbox::{OutboxMessage, OutboxState},
-    paging::Paging,
-    pairing::{PairOutcome, PairRequest},
+    pairing::PairRequest,
     part::{Part, Upload},
     payload::{LargePayload, PayloadCommand, Pieces},
-    queue::Item,
-    requests::{Queued, Request, Submission},
-    transfers::{Pace, UploadDetails, obstacle},
+    requests::{Queued, Request},
+    transfers::{UploadDetails, obstacle},
     tunnels::Session,
 };
 pub(crate) use self::{
-    command::Earlier,
-    status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
-};
-pub(crate) use self::{
-    command::{Answer, Command, HAS_REMOVAL, Neglected, RoomLinks, SendMode, Start, Storage, Visit},
-    event::{Departure, Event},
+    command::{Answer, Command, HAS_REMOVAL, Neglected, RoomLinks, Storage, Visit},
     refusal::Refusal,
 };
 use warren_base::{
@@ -101,9 +79,9 @@ use warren_base::{
     store::{StateFile, Written},
 };
 use warren_model::{Nick, Room, features, leaf::LeafRoom, space::BrokerStorage};
+use warren_rooms::limits::CONTROL_EVENT_BYTES;
 
 use self::{internal::InternalRequest, large::Prepared};
-use crate::engine::limits::CONTROL_EVENT_BYTES;
 
 /// The channel for the answer to a command.
 pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
@@ -207,7 +185,7 @@ impl Handle {
     /// Checks whether a command that names no room may use the first joined room, and returns the refusal if
     /// not. This does not wait for the node.
     pub(crate) fn check_default(&self) -> Result<(), Refusal> {
-        self.event_bus.check_default()
+        Ok(self.event_bus.check_default()?)
     }
 
     /// Whether the node is in a private room of this name.
@@ -246,7 +224,7 @@ impl Handle {
 
     /// Subscribes to all events from now on.
     pub(crate) fn subscribe(&self) -> EventReader {
-        self.subscribe_limited(limits::EVENT_BYTES)
+        self.subscribe_limited(EVENT_BYTES)
     }
 
     /// Like [`Self::subscribe`], but queues at most `bytes` bytes of events. Use it for one of many readers.
@@ -367,7 +345,7 @@ impl Handle {
                 ))
             }
             // A reply changes no existing message, so it needs no permission to edit.
-            Command::Revise(request) if matches!(request.action, revising::ReviseAction::Reply(_)) => None,
+            Command::Revise(request) if matches!(request.action, ReviseAction::Reply(_)) => None,
             Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
                 let why = if self.is_operator {
                     "operators cannot edit or delete messages; do that on the node's machine"
@@ -375,7 +353,7 @@ impl Handle {
                     "this token predates editing, and cannot edit or delete messages; delete the file web-token, \
                      restart the node, and open the URL that it logs"
                 };
-                Some(Refusal::NotChangeable(why.into()))
+                Some(Refusal::from(RoomError::NotChangeable(why.into())))
             }
             _ => None,
         }

@@ -31,12 +31,14 @@ use std::{io, path::Path, time::Instant};
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
+use warren_rooms::RoomError;
 
 pub(crate) use self::disk::is_intact_file;
 use warren_base::{faults::FaultList, memory::Share, store::Retry};
 use warren_gossip::internal::{Router, TopicId};
 use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId};
 use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams};
+use warren_rooms::{Claim, Reference, Referrer, Rooms};
 
 use self::{
     cache::{ATTACHMENT_BIT, Cache, Draft, Expiry, Rank, Search},
@@ -51,7 +53,6 @@ use self::{
 use crate::engine::{
     api::{Answer, LargePayload, Refusal, Storage, reply},
     limits::LARGE_BYTES,
-    rooms::{Claim, Reference, Referrer, Rooms},
 };
 
 /// Maximum number of retained messages with the same large payload that are tracked to keep it from being
@@ -367,7 +368,7 @@ impl Blobs {
     pub(crate) fn on_left(&mut self, room: &Room) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             entry.search.due = None;
-            entry.answer(&Err(Refusal::NotInRoom(room.clone())));
+            entry.answer(&Err(Refusal::from(RoomError::NotInRoom(room.clone()))));
         }
     }
 

@@ -35,10 +35,10 @@ use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::seen::{Seen, SeenPeer};
 use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features, naming::Naming};
 use warren_private::{Device, Roster};
+use warren_rooms::Rooms;
 
 use crate::engine::{
     api::{Refusal, roster::LeafState},
-    rooms::Rooms,
     settings::contacts::ContactList,
 };
 
@@ -581,9 +581,9 @@ mod tests {
 
     use libp2p::identity::Keypair;
     use warren_net::internal::protocols::{Streams, streams::Behaviour};
+    use warren_rooms::{EventBus, Settings};
 
     use super::{leaves::LeafEntry, *};
-    use crate::engine::{api::EventBus, rooms::Settings};
 
     struct NoLeaves;
 

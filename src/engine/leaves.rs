@@ -48,6 +48,7 @@ pub(crate) use self::{
 };
 use warren_base::{faults::FaultList, timeout::io_timeout};
 use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams, frame};
+use warren_rooms::Rooms;
 
 use self::{
     pump::{Input, Pumps},
@@ -56,7 +57,7 @@ use self::{
 };
 use crate::{
     base::{files, logs},
-    engine::{api::Handle, rooms::Rooms, settings::Kept},
+    engine::{api::Handle, settings::Kept},
 };
 
 /// Maximum number of greetings that a hub reads at once. Each takes one round trip.

@@ -60,7 +60,13 @@ use futures::{FutureExt, StreamExt};
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 use warren_base::{accounts::Account, faults::FaultList, optional::Optional, task};
-use warren_model::{Nick, PeerName, Room, features, metrics::Metrics, room_members::RoomMembers};
+use warren_model::{
+    Nick, PeerName, Room,
+    event::{Event, WhoAmI},
+    features,
+    metrics::{Metrics, Stats},
+    room_members::RoomMembers,
+};
 use warren_net::internal::{
     nat::Traversal,
     protocols::{Streams, streams},
@@ -73,6 +79,7 @@ use warren_peers::{
     meeting::Meeting,
     paths::{self, Paths},
 };
+use warren_rooms::EventBus;
 use warren_tunnels::{Forwards, Tunnels};
 
 use self::{
@@ -102,7 +109,7 @@ use self::{
 use crate::{
     base::logs,
     engine::{
-        api::{Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
+        api::{Handle, Inbox, Refusal},
         settings::Config,
     },
 };

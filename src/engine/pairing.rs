@@ -17,7 +17,6 @@ use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant, SystemTime},
 };
-use warren_peers::limits::PAIRINGS;
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
@@ -26,6 +25,7 @@ use warren_base::{delay::Delay, flat::FlatMap, random, store::Written, timeout::
 use warren_model::{
     Room,
     code::Code,
+    event::PairOutcome,
     invitation::terms::InvitationId,
     relation::{Relation, With},
 };
@@ -33,10 +33,10 @@ use warren_net::internal::{
     discovery::kademlia::Contact,
     protocols::{Protocol, StreamEvent, Streams},
 };
-use warren_peers::limits::CANDIDATES;
+use warren_peers::limits::{CANDIDATES, PAIRINGS};
 
 use self::wire::{LocalEnd, Met, PROTOCOL};
-use crate::engine::api::{PairOutcome, PairRequest, Refusal};
+use crate::engine::api::{PairRequest, Refusal};
 
 /// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);

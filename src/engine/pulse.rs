@@ -32,9 +32,9 @@ use warren_net::internal::{
     connections::upkeep::{PING, ping_once},
     protocols::{Caller, Protocol, StreamEvent, Streams},
 };
+use warren_rooms::Rooms;
 
 use self::patience::Patience;
-use crate::engine::rooms::Rooms;
 
 /// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which
 /// the first is replaced.

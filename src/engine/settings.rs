@@ -48,7 +48,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
 use warren_base::faults::FaultList;
-use warren_model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret, features};
+use warren_model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret, features, is_lobby};
 use warren_net::internal::{
     discovery::dht_query::DhtNetwork,
     relay::settings::RelayLimits,
@@ -71,13 +71,6 @@ pub(crate) enum IdentitySource {
     Seed(u64),
     /// A temporary identity, because there is no directory for a file.
     Temporary,
-}
-
-/// The room of a node that is given none.
-pub(crate) const DEFAULT_ROOM: &str = "lobby";
-
-pub(crate) fn is_lobby(room: &Room) -> bool {
-    room.as_str() == DEFAULT_ROOM
 }
 
 /// Converts the value of an option to a path, and rejects an empty value.
@@ -169,7 +162,7 @@ pub(crate) struct Config {
     /// The file with this user's private rooms. It is set even if another node uses the state files.
     pub(crate) private_rooms: Option<PathBuf>,
     /// Where the names of those private rooms are noted for commands such as `pub` and `sub`.
-    pub(crate) name_notes: name_notes::NameNotes,
+    pub(crate) name_notes: warren_rooms::NameNotes,
     /// Where the key comes from.
     pub(crate) identity: IdentitySource,
     /// Whether the node refuses to start without a key file, instead of using a temporary identity. This is

@@ -23,7 +23,10 @@ use crate::{
         files::{self, durable::dir_of},
         logs,
     },
-    engine::settings::{Config, IdentitySource, Kept, name_notes::NameNotes},
+    engine::settings::{
+        Config, IdentitySource, Kept,
+        name_notes::{name_notes, notes_dir},
+    },
 };
 
 /// Why a node has no key.
@@ -47,7 +50,7 @@ pub(crate) fn open_directory(
     // A disk can hang. While a `Watch` exists, a fault then names the disk, and a signal can still stop the
     // program. The loop queries each disk under a watch only to detect that, and discards the result.
     let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
-    let notes = NameNotes::dir();
+    let notes = notes_dir();
     for path in notes.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
         let _watch = watch(path);
         Disk::of(path);
@@ -138,7 +141,7 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     if !matches!(key.try_exists(), Ok(false)) {
         return false;
     }
-    let has_run = NameNotes::of(config)
+    let has_run = name_notes(config)
         .in_home
         .iter()
         .chain(config.kept.as_ref().map(|kept| &kept.clock))

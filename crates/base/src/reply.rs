@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use async_channel::Sender;
+use futures::future::BoxFuture;
 
 /// Sends a subsystem's results into a client's channel, and converts them into the client's types on the way. So the
 /// subsystem need not know those types.
@@ -14,6 +15,8 @@ trait Channel<T>: Send + Sync {
     fn overwrite(&self, result: T);
 
     fn is_gone(&self) -> bool;
+
+    fn until_gone(&self) -> BoxFuture<'_, ()>;
 }
 
 impl<A, E> Reply<A, E> {
@@ -30,6 +33,11 @@ impl<A, E> Reply<A, E> {
     /// Whether the client has stopped waiting.
     pub fn is_closed(&self) -> bool {
         self.0.is_gone()
+    }
+
+    /// Completes when the client stops waiting.
+    pub fn closed(&self) -> BoxFuture<'_, ()> {
+        self.0.until_gone()
     }
 }
 
@@ -54,6 +62,10 @@ impl<A: Into<B>, E: Into<F>, B: Send, F: Send> Channel<Result<A, E>> for Sender<
 
     fn is_gone(&self) -> bool {
         self.is_closed()
+    }
+
+    fn until_gone(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.closed())
     }
 }
 

@@ -50,8 +50,7 @@ mod window;
 pub use self::{
     archive::{Archive, ArchiveEvent, opener::Opener, queue_space::QueueSpace},
     database::{Database, check_keep, is_sound},
-    entry::RunId,
-    entry::{Early, Entry},
+    entry::{Early, Entry, RunId},
     exchange::{Ended, Offer},
     inquiry::{Inquiries, Question, Step},
     ledger::{
@@ -64,8 +63,8 @@ pub use self::{
         unreadable::{Summary, Unreadable, UnreadableMessage},
     },
     link::{DataRequest, DataResponse, Link, Need, News},
-    log::History,
     log::{
+        History,
         capacity::{NewValue, Storage, cost_of_private_value, cost_of_value},
         comparing::Remembered,
     },
@@ -73,8 +72,7 @@ pub use self::{
     receipt::Receipt,
     record::{ExpiryContext, Extent, Import, Opened, StoredRoom, Write},
     runs::{End, PartSinceJoin, Run},
-    service::ExchangeResult,
-    service::Exchanges,
+    service::{ExchangeResult, Exchanges},
     sieve::{Codec, MessageInfo, Shortcuts, Sieve, Wanted},
     sweep::Sweep,
     sync::Hello,

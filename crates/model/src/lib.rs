@@ -18,7 +18,9 @@ pub mod cursor;
 pub mod dating;
 pub mod derivation;
 pub mod envelope;
+pub mod event;
 pub mod features;
+pub mod file_name;
 pub mod grantee;
 pub mod identity;
 pub mod invitation;
@@ -215,6 +217,12 @@ fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool
         return Err(NameError::Long { what, word: word.into(), most });
     }
     Ok(())
+}
+/// The room of a node that is given none.
+pub const DEFAULT_ROOM: &str = "lobby";
+
+pub fn is_lobby(room: &Room) -> bool {
+    room.as_str() == DEFAULT_ROOM
 }
 
 #[cfg(test)]

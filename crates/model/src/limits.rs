@@ -143,3 +143,7 @@ pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
 /// Maximum pause between those retries. An attempt costs a few system calls, and a user waits no longer than
 /// this after the address has appeared.
 pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
+
+/// Maximum length of a file name in UTF-8 bytes. File systems allow 255, and a number is added if the name is
+/// taken.
+pub const FILE_NAME_BYTES: usize = 240;

@@ -39,6 +39,7 @@ use warren_base::{
     timeout::timeout,
 };
 use warren_net::internal::transport::readiness::Polled;
+use warren_rooms::limits::MAX_CLIENTS;
 
 use self::{clients::Clients, slots::Capacity};
 use super::limits;
@@ -48,7 +49,7 @@ use crate::{
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
         logs,
     },
-    engine::{api::Handle, limits::MAX_CLIENTS},
+    engine::api::Handle,
 };
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle

@@ -451,6 +451,7 @@ fn or_none(text: String) -> String {
 mod tests {
     use std::time::{Duration, Instant};
 
+    use warren_model::{event::WhoAmI, metrics::Stats};
     use warren_net::internal::{
         named_hosts::{Health, HostError, HostKind},
         nat::report::NatInfo,
@@ -461,7 +462,7 @@ mod tests {
     use crate::{
         app::frontend::commands::{self, AnswerContext},
         engine::{
-            api::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},
+            api::{Answer, Diagnosis, MainlineStatus},
             settings::OptionChanges,
         },
     };

@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 use warren_private::PrivateError;
+use warren_rooms::RoomError;
 
 pub(super) use self::fields::{Fields, quote, value};
 pub(super) use self::lines::{encode_messages, messages_of, push_with_positions};
@@ -39,18 +40,23 @@ pub(crate) use self::{
 };
 use warren_base::base64;
 use warren_model::{
-    Content, Invitation, Message, Nick, Room, cursor::Cursor, features, redaction::hide_secrets,
+    Content, Invitation, Message, Nick, Room,
+    cursor::Cursor,
+    event::{Event, PairOutcome, WhoAmI},
+    features,
+    metrics::Stats,
+    redaction::hide_secrets,
 };
 use warren_net::internal::nat::{
     report::{NatInfo, NatSummary, RouterReport, Support},
     uplink_report::UplinkInfo,
 };
+use warren_rooms::RoomInfo;
 
 use crate::{
     app::nat_report::NatReport,
     engine::api::{
-        Answer, Event, PairOutcome, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI,
-        devices::DeviceRole, route::describe_throttling,
+        Answer, PeerInfo, Refusal, RoomLinks, Storage, devices::DeviceRole, route::describe_throttling,
     },
 };
 
@@ -542,7 +548,8 @@ fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
     Object::continued(error(Some(name), id, code(why), &why.to_string()))
         .flag_if(
             "opening",
-            features::PRIVATE.is_built && matches!(why, Refusal::Private(PrivateError::Closed(_))),
+            features::PRIVATE.is_built
+                && matches!(why, Refusal::Room(RoomError::Private(PrivateError::Closed(_)))),
         )
         .flag_if("unsent", matches!(why, Refusal::Stopping))
 }
@@ -550,18 +557,9 @@ fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
 /// Returns the error code by which programs recognise a refusal.
 fn code(refusal: &Refusal) -> &'static str {
     match refusal {
-        Refusal::NoPeers(_) => "no_peers",
-        Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => "not_in_room",
-        Refusal::TooManyRooms | Refusal::Private(PrivateError::TooManyRooms) => "too_many_rooms",
-        Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
-        Refusal::NoQueue(_) => "no_queue",
-        Refusal::NotWaiting(_) => "not_waiting",
+        Refusal::Room(error) => room_code(error),
+        Refusal::TooLarge { .. } => "too_long",
         Refusal::NoPayload(_) => "no_body",
-        Refusal::NoSuchMessage(..) => "no_such_message",
-        Refusal::NotAuthor(_) => "not_author",
-        Refusal::NotChangeable(_) => "not_changeable",
-        Refusal::EmptyText => "empty",
-        Refusal::TextOnly => "no_actions",
         Refusal::Dial { .. } => "dial",
         Refusal::NotConnected(_) => "not_connected",
         Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
@@ -571,27 +569,53 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",
         Refusal::Contact(_) => "contact",
-        Refusal::RecoveryCode => "bad_value",
-        Refusal::Publish(_) => "publish",
-        Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",
-        Refusal::Private(PrivateError::NameTaken(_)) => "name_taken",
-        Refusal::Private(PrivateError::NotPrivate(_) | PrivateError::Denied(_))
-        | Refusal::NoPublicRooms(_)
-        | Refusal::NewPublicRoom { .. }
-        | Refusal::PlainOnly
-        | Refusal::LeafName(_) => "private",
-        Refusal::Private(PrivateError::Closed(_) | PrivateError::NotAdmitted(_))
-        | Refusal::Withheld { .. } => "closed",
+        Refusal::LeafName(_) => "private",
         Refusal::NotBuilt(_) => "not_built",
-        Refusal::Private(PrivateError::NotOwner(_)) | Refusal::GrantsPermissions(_) | Refusal::LocalOnly => {
-            "not_owner"
-        }
-        Refusal::Private(PrivateError::Expired(_) | PrivateError::TooManyInvitations) => "invitation",
-        Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
-        Refusal::NotStored(_) | Refusal::Private(PrivateError::NotStored(_)) => "not_stored",
+        Refusal::GrantsPermissions(_) | Refusal::LocalOnly => "not_owner",
+        Refusal::OwnerFromAfar(_) => "no_member",
+        Refusal::NotStored(_) => "not_stored",
         Refusal::Mainline(_) => "mainline",
         Refusal::Ended | Refusal::Stopping | Refusal::WrongAnswer => "ended",
+    }
+}
+
+fn room_code(error: &RoomError) -> &'static str {
+    match error {
+        RoomError::Private(error) => private_code(error),
+        RoomError::NoPeers(_) => "no_peers",
+        RoomError::NotInRoom(_) | RoomError::NoRoom | RoomError::WhichRoom(_) => "not_in_room",
+        RoomError::TooManyRooms => "too_many_rooms",
+        RoomError::TooLong(_) => "too_long",
+        RoomError::NoQueue(_) => "no_queue",
+        RoomError::NotWaiting(_) => "not_waiting",
+        RoomError::NoSuchMessage(..) => "no_such_message",
+        RoomError::NotAuthor(_) => "not_author",
+        RoomError::NotChangeable(_) => "not_changeable",
+        RoomError::EmptyText => "empty",
+        RoomError::TextOnly => "no_actions",
+        RoomError::File(_) => "file",
+        RoomError::RecoveryCode => "bad_value",
+        RoomError::Publish(_) => "publish",
+        RoomError::Undelivered(_) => "undelivered",
+        RoomError::NoPublicRooms(_) | RoomError::NewPublicRoom { .. } | RoomError::PlainOnly => "private",
+        RoomError::Withheld { .. } => "closed",
+        RoomError::NotBuilt(_) => "not_built",
+        RoomError::NotAMember(_) | RoomError::IsOwner(_) => "no_member",
+        RoomError::NotStored(_) => "not_stored",
+        RoomError::Stopping => "ended",
+    }
+}
+
+fn private_code(error: &PrivateError) -> &'static str {
+    match error {
+        PrivateError::Closed(_) | PrivateError::NotAdmitted(_) => "closed",
+        PrivateError::Denied(_) | PrivateError::NotPrivate(_) => "private",
+        PrivateError::Expired(_) | PrivateError::TooManyInvitations => "invitation",
+        PrivateError::NameTaken(_) => "name_taken",
+        PrivateError::NotOwner(_) => "not_owner",
+        PrivateError::NotStored(_) => "not_stored",
+        PrivateError::TooManyRooms => "too_many_rooms",
     }
 }
 

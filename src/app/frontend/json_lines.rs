@@ -15,7 +15,8 @@ use std::{
 use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 use warren_base::{delay::Delay, text_input::NOT_TEXT};
-use warren_model::features;
+use warren_model::{event::Event, features};
+use warren_rooms::{EventReader, Item};
 
 use self::{encoding::push_event, parts::Parts};
 use super::{
@@ -25,7 +26,7 @@ use super::{
     stdio::{Line, Lines, Output},
 };
 use crate::engine::api::{
-    Answer, Command, Event, EventReader, FileCommand, Handle, Item, Part, Refusal,
+    Answer, Command, FileCommand, Handle, Part, Refusal,
     limits::{SEND_BYTES, SENDS},
 };
 

@@ -120,10 +120,6 @@ pub(crate) const MQTT_KNOWN_ENVELOPES: usize = 4 * MQTT_ENVELOPES;
 /// acknowledged nor refused is disconnected after this time, since only that makes it send the message again.
 pub(crate) const MQTT_STORE_FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Age at which a message from another node is dropped if it has QoS 0 and is not retained. It is long enough
-/// to replace a connection.
-pub(crate) const MQTT_STALE_AGE: Duration = Duration::from_secs(15);
-
 /// Maximum size of a packet with a will, or with a message that fits into an envelope together with the
 /// headers of a series. A large payload is transferred separately.
 pub(crate) const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;

@@ -30,6 +30,7 @@ use async_channel::{Receiver, Sender};
 use futures::future::LocalBoxFuture;
 use smol::future;
 use warren_private::PrivateError;
+use warren_rooms::RoomError;
 
 use self::{
     input::{Input, Source},
@@ -49,6 +50,7 @@ use warren_model::{
     features::{EDITOR, HAS_ATTACHING, PRIVATE, ROOMS},
     limits::TEXT_BYTES,
 };
+use warren_rooms::{EventReader, Item};
 
 use super::{
     commands::{AnswerContext, UserCommand, chat},
@@ -58,9 +60,7 @@ use super::{
 };
 use crate::{
     base::limits::SILENT_WAIT,
-    engine::api::{
-        Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
-    },
+    engine::api::{Answer, ClientTask, Command, FileCommand, Handle, MailCommand, Refusal},
 };
 
 /// Delay after the start before a terminal explains why no peer is there. Peers need a few seconds to find
@@ -486,9 +486,11 @@ fn apply_answer(
 /// `current`: the next lines are meant for it, and must not go to the previous room.
 fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) {
     if let Refusal::NotStored(_)
-    | Refusal::Private(PrivateError::NotAdmitted(_))
-    | Refusal::Withheld { .. }
-    | Refusal::NoPublicRooms(_) = refusal
+    | Refusal::Room(
+        RoomError::Private(PrivateError::NotAdmitted(_))
+        | RoomError::Withheld { .. }
+        | RoomError::NoPublicRooms(_),
+    ) = refusal
         && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) =
             room_change
     {

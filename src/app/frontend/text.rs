@@ -44,7 +44,7 @@ pub(super) fn links(is_edited: bool, is_reply: bool, quote: Option<(String, &str
 
 /// Describes an attachment, as an action of its author. `handle` identifies it for `/save`.
 pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
-    format!("attached '{}', {size} bytes; /save {handle}", crate::base::files::name::safe(name))
+    format!("attached '{}', {size} bytes; /save {handle}", warren_model::file_name::safe(name))
 }
 
 /// Reports missing messages. A `count` of 0 means that their number is unknown.

@@ -32,7 +32,7 @@ use smol::Executor;
 #[cfg(any(test, feature = "internal"))]
 pub use self::socket::{Frames, Next};
 use warren_base::{base64, faults::FaultList, task};
-use warren_model::features;
+use warren_model::{event::WhoAmI, features};
 use warren_net::internal::transport::{handover::BEHIND_PROXY, handshakes::Handshakes};
 
 use self::{sites::Sites, token::Token};
@@ -43,10 +43,7 @@ use super::{
 };
 use crate::{
     base::logs,
-    engine::{
-        api::{Handle, WhoAmI},
-        settings::sites::WebHost,
-    },
+    engine::{api::Handle, settings::sites::WebHost},
 };
 
 /// Expands to a web app manifest, with which a phone can put a page on its home screen.

@@ -13,6 +13,7 @@ use warren_net::internal::{
     scope::Prefix,
     server_name::ServerName,
 };
+use warren_rooms::Bookmark;
 use warren_tunnels::Service;
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
         frontend::{commands, fuzzing::INVITATION},
     },
     base::files::os_text,
-    engine::{api::search::Bookmark, settings::sites::web_hosts},
+    engine::settings::sites::web_hosts,
 };
 
 /// Parses the input as a command line whose words are separated by spaces.

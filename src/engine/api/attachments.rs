@@ -16,16 +16,22 @@ use std::{
 
 use futures::future::BoxFuture;
 use warren_base::on_thread;
-use warren_model::{Data, Room, features, large::ATTACHMENT};
+use warren_model::{
+    Data, Room,
+    event::{Transfer, TransferState},
+    features, file_name,
+    large::ATTACHMENT,
+};
+use warren_rooms::{Earlier, Paging};
 
 use super::{
-    Answer, Command, Earlier, Handle, LargePayload, Paging, Refusal, Transfer, TransferState,
+    Answer, Command, Handle, LargePayload, Refusal,
     command::ClientTask,
     large::{Prepared, no_thread},
     limits,
 };
 use crate::{
-    base::files::{self, archive, durable, name, os_text},
+    base::files::{self, archive, durable, os_text},
     engine::limits::FILE_NAME_TRIES,
 };
 
@@ -76,8 +82,9 @@ impl Handle {
                     let (room, messages, _) = self.history(room, usize::MAX, wanted, page).await?;
                     let found = messages.iter().rev().find_map(|message| {
                         let large = message.content.attachment()?;
-                        let is_wanted =
-                            name.is_empty() || name == message.handle() || name == name::safe(&large.name);
+                        let is_wanted = name.is_empty()
+                            || name == message.handle()
+                            || name == file_name::safe(&large.name);
                         is_wanted.then_some(large)
                     });
                     let why =
@@ -85,7 +92,7 @@ impl Handle {
                     let large = found.ok_or_else(|| Refusal::File(why()))?;
                     let payload = self.payload(room, &large).await?;
                     let target_dir = dir.clone();
-                    let name = name::safe(&large.name);
+                    let name = file_name::safe(&large.name);
                     let saved = on_thread::run(move || save(&payload, &target_dir, &name))
                         .await
                         .map_err(no_thread)?;
@@ -137,7 +144,7 @@ fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Res
 /// Writes a large payload to a new file, and returns the path. If the name is taken, a number is added.
 fn save(payload: &LargePayload, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=FILE_NAME_TRIES {
-        let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
+        let text = file_name::numbered(dir.trim_end_matches('/'), file_name::split(name), attempt);
         let path = os_text::decode(&text);
         let file = match File::create_new(&path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => continue,

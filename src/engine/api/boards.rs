@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use warren_base::store::Written;
-use warren_model::{Nick, PeerName, Room, profile::Profile};
+use warren_model::{Nick, PeerName, Room};
+use warren_rooms::Announced;
 use warren_tunnels::Service;
 
 use crate::engine::settings::jobs::TimeLimits;
@@ -145,14 +146,4 @@ pub(crate) enum Presence {
     Offline,
     /// The device is a leaf without a link. Its hub cannot dial it.
     Unreachable,
-}
-
-/// A device's latest announcement.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Announced {
-    #[default]
-    Nothing,
-    /// The device's warren was built without `exec`.
-    NoProfile,
-    Profile(Profile),
 }

@@ -9,64 +9,42 @@ mod mode;
 use std::{sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
+use warren_rooms::{Earlier, RoomAnswer, SendMode, Start};
 
-pub(crate) use self::mode::SendMode;
 use warren_base::{faults::ActiveFault, optional::Optional};
 use warren_model::{
     Content, Data, HistoryExtent, Invitation, Message, MessageId, Nick, Pattern, PeerName, Role, Room,
-    Subject, cursor::Cursor, features, invitation::terms::Terms, roster_name::RosterName,
+    Subject,
+    cursor::Cursor,
+    event::{Direct, IfPrivate, OutboxMessage, Pace, Transfer, WhoAmI},
+    features,
+    invitation::terms::Terms,
+    metrics::Stats,
+    roster_name::RosterName,
 };
 use warren_net::internal::{nat::report::NatInfo, transport::traffic::Bytes};
+use warren_rooms::{FoundMessage, Paging, ReviseRequest, RoomInfo, Search, SubjectFilter};
 use warren_tunnels::ForwardStatus;
 
 use super::{
-    Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    Diagnosis, PeerInfo, Refusal,
     boards::{BoardCommand, HoldStatus},
     contacts::{ContactCommand, Holder},
     devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf, PeerAccess},
-    filter::SubjectFilter,
-    mail::{Direct, MailCommand},
+    mail::MailCommand,
     mainline::MainlineStatus,
-    paging::Paging,
     pairing::PairRequest,
     part::Part,
     payload::LargePayload,
-    revising::{FoundMessage, ReviseRequest},
-    roster::{IfPrivate, IssuedInvitation, Removal, RemoveOptions, RosterAnswer, RosterCommand},
+    roster::{IssuedInvitation, Removal, RemoveOptions, RosterAnswer, RosterCommand},
     route::Pong,
-    search::Search,
-    transfers::{FileCommand, Pace, Transfer, UploadDetails},
+    transfers::{FileCommand, UploadDetails},
     tunnels::{Session, TunnelCommand},
 };
 use crate::engine::settings::OptionChanges;
 
 /// Whether this build has members or contacts that can be removed.
 pub(crate) const HAS_REMOVAL: bool = features::PRIVATE.is_built || features::PAIRING.is_built;
-
-/// Selects which messages of the history a frontend wants.
-#[derive(Clone, Debug)]
-pub(crate) enum Earlier {
-    /// Chat messages.
-    Conversation,
-    /// Data under these subjects.
-    Data(Pattern),
-    /// The retained message of each of these subjects.
-    Retained(Pattern),
-}
-
-impl Earlier {
-    pub(crate) fn includes(&self, content: &Content) -> bool {
-        match (self, content.data()) {
-            (Earlier::Conversation, data) => data.is_none(),
-            (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
-            // An empty payload deletes the retained message.
-            (Earlier::Retained(pattern), Some(data)) => {
-                !data.bytes.is_empty() && pattern.matches(data.subject.as_str())
-            }
-            (_, None) => false,
-        }
-    }
-}
 
 /// A command that a user or a program gives to the node. What only warren's own code asks for is an
 /// [`InternalRequest`](super::internal::InternalRequest).
@@ -475,33 +453,6 @@ pub(crate) struct Visit {
     pub(crate) subject: Option<Subject>,
 }
 
-/// Where a reader begins to follow a room.
-#[derive(Clone, Debug)]
-pub(crate) enum Start {
-    /// With the next message.
-    Now,
-    /// With the messages since a time, in milliseconds since 1970.
-    Since(u64),
-    /// Where an earlier reader stopped.
-    Cursor(Cursor),
-    /// Like the inner start, but the reader also receives late messages: those that arrive when it has
-    /// already read past their place in the room's order.
-    WithLate(Box<Start>),
-}
-
-impl Start {
-    pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
-        if wants_late { Start::WithLate(Box::new(self)) } else { self }
-    }
-
-    pub(crate) fn is_now(&self) -> bool {
-        match self {
-            Start::WithLate(start) => start.is_now(),
-            start => matches!(start, Start::Now),
-        }
-    }
-}
-
 /// A command that the client's own task runs, because it needs file I/O or many steps. See `attachments.rs`.
 #[derive(Clone, Debug)]
 pub(crate) enum ClientTask {
@@ -545,6 +496,28 @@ pub(crate) enum Storage {
 impl From<()> for Answer {
     fn from((): ()) -> Self {
         Answer::Done
+    }
+}
+impl From<RoomAnswer> for Answer {
+    fn from(answer: RoomAnswer) -> Self {
+        match answer {
+            RoomAnswer::Done => Self::Done,
+            RoomAnswer::Sent { room, id } => Self::Sent { room, id },
+            RoomAnswer::SentMessages { room, ids, refusal, is_brief } => {
+                let refusal = refusal.map(|error| Box::new((*error).into()));
+                Self::SentMessages { room, ids, refusal, is_brief }
+            }
+            RoomAnswer::Found(found) => Self::Found(found),
+            RoomAnswer::Revised { answer, original } => {
+                Self::Revised { answer: Box::new((*answer).into()), original }
+            }
+            RoomAnswer::OutboxMessage(message) => Self::OutboxMessage(message),
+            RoomAnswer::Outbox(messages) => Self::Outbox(messages),
+            RoomAnswer::History { room, messages, has_gap } => Self::History { room, messages, has_gap },
+            RoomAnswer::Search(search) => Self::Search(search),
+            RoomAnswer::Following(room, cursor, pattern) => Self::Following(room, cursor, pattern),
+            RoomAnswer::Forgotten(unshared) => Self::Forgotten(unshared),
+        }
     }
 }
 

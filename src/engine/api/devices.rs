@@ -2,8 +2,7 @@
 
 use libp2p::PeerId;
 use warren_model::{Nick, Role, Room};
-
-use super::boards::Announced;
+use warren_rooms::Announced;
 
 /// One member or leaf in one room, as far as this node knows it.
 #[derive(Clone, Debug)]

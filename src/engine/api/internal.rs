@@ -3,23 +3,22 @@
 //! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
 //! user input is parsed into such a request, so the node checks no permissions for them.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use warren_rooms::RoomError;
 
 use async_channel::Receiver;
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use warren_history::Walk;
-use warren_model::{Message, Room, grantee::Grantee, naming::Naming};
+use warren_model::{Room, event::Direct, grantee::Grantee, naming::Naming};
+use warren_rooms::{LogPage, LogRequest, Retained, Search, SendMode};
 use warren_tunnels::{Calls, Duplex, Failure, OpenChannel, Reason, Service};
 
 use super::{
-    Answer, AnswerSender, Handle, Refusal, SendMode,
+    Answer, AnswerSender, Handle, Refusal,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
-    log_page::{LogPage, LogRequest},
-    mail::Direct,
     payload::PayloadCommand,
     reply,
-    search::Search,
 };
 
 /// A request with the sender for its result. A variant without a comment is described at the method of
@@ -81,17 +80,6 @@ pub(crate) struct StreamService {
     pub(crate) calls: Arc<dyn Calls>,
 }
 
-/// The result of [`Handle::retained`].
-#[derive(Debug)]
-pub(crate) enum Retained {
-    /// The next retained messages and deletions, oldest first, and the walk from which to continue. Each
-    /// entry is a message, its rank and its age. Of two messages with the same subject, the one with the
-    /// higher rank wins.
-    Values(Vec<(Message, u64, Duration)>, Box<Walk>),
-    /// The hashes of the subjects of all retained messages, in ascending order.
-    Subjects(Vec<u64>),
-}
-
 impl InternalRequest {
     /// Fails the request without handling it.
     pub(crate) fn refuse(self, refusal: Refusal) {
@@ -121,6 +109,11 @@ impl<T> Responder<T> {
     pub(crate) fn send(self, result: Result<T, Refusal>) {
         // The client may be gone.
         let _ = self.0.send(result);
+    }
+
+    /// Sends a result of the rooms.
+    pub(crate) fn pass_on(self, result: Result<T, RoomError>) {
+        self.send(result.map_err(Refusal::from));
     }
 
     /// Whether the client has stopped waiting.

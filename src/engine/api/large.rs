@@ -15,11 +15,11 @@ use warren_model::{
     limits::TEXT_BYTES,
     recovery_code::{CodeGuard, Scanner},
 };
+use warren_rooms::{MessageSelector, ReviseRequest, RoomError, SendMode};
 
 use super::{
-    Answer, Command, Handle, Refusal, SendMode, limits,
+    Answer, Command, Handle, Refusal, limits,
     payload::{LargePayload, PayloadCommand, Pieces, cipher},
-    revising::{MessageSelector, ReviseRequest},
 };
 use crate::{base::files::photo, engine::limits::PAYLOAD_PIECE_BYTES};
 
@@ -101,7 +101,10 @@ impl Handle {
                 match (self.request_unprepared(Command::Revise(request.clone())).await, &request.selector) {
                     (Ok(Answer::Found(found)), _) => break found,
                     // No message has the whole word, so search again for any part of a text.
-                    (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
+                    (
+                        Err(Refusal::Room(RoomError::NoSuchMessage(..))),
+                        MessageSelector::Word(word, phrase),
+                    ) => {
                         request.selector = MessageSelector::Part(word.clone(), phrase.clone());
                     }
                     // An error, or the message was still in the outbox and has been changed there.
@@ -109,7 +112,7 @@ impl Handle {
                 }
             };
             let original = request.found.insert(found).message.words();
-            let answer = self.request_unprepared(mode.apply(Command::Revise(request))).await?.into();
+            let answer = self.request_unprepared(Command::Revise(request).in_mode(mode)).await?.into();
             Ok(Prepared::Answered(Answer::Revised { answer, original }.into()))
         })
     }
@@ -175,7 +178,9 @@ impl Handle {
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
-                return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
+                return Err(
+                    RoomError::Publish("its media type or its name has more than 255 bytes".into()).into()
+                );
             }
             if features::HAS_LARGE && data.subject.as_str() == ATTACHMENT && !is_original {
                 data.bytes = without_location(data.bytes, name.clone(), media_type.clone()).await?;
@@ -186,8 +191,9 @@ impl Handle {
             if room.is_none() {
                 self.check_default()?;
             }
-            let (room, is_private) =
-                self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
+            let (room, is_private) = self.room(room.as_ref()).ok_or_else(|| {
+                room.map_or(Refusal::from(RoomError::NoRoom), |why| RoomError::NotInRoom(why).into())
+            })?;
             // A payload for a public room is searched for secrets, unless it comes from the MQTT server,
             // whose messages form a series.
             let checks_for_secrets = !is_private && data.series.is_empty();
@@ -227,9 +233,10 @@ async fn seal(
         let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not detected.
         if checks_for_secrets && Invitation::has_secret(text) {
-            return Err(Refusal::Publish(
+            return Err(RoomError::Publish(
                 "it has an invitation to a private room, and this room is public".into(),
-            ));
+            )
+            .into());
         }
         cipher::apply(key.as_ref(), number, piece);
         hashes.extend_from_slice(&sha256(piece));
@@ -254,13 +261,13 @@ pub(super) fn no_thread(why: io::Error) -> Refusal {
 /// Rejects a large payload that contains a recovery code.
 async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
-        return Err(Refusal::RecoveryCode);
+        return Err(RoomError::RecoveryCode.into());
     }
     let mut scanner = Scanner::new();
     // The scanner may detect a code at the very end only when a separator follows, so append a newline.
     for piece in bytes.chunks(PAYLOAD_PIECE_BYTES).chain([&b"\n"[..]]) {
         if !scanner.feed(piece, &[]).is_empty() {
-            return Err(Refusal::RecoveryCode);
+            return Err(RoomError::RecoveryCode.into());
         }
         future::yield_now().await;
     }

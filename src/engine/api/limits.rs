@@ -4,12 +4,6 @@ use std::time::Duration;
 
 use crate::engine::limits::PAYLOAD_PIECE_BYTES;
 
-/// Maximum number of events queued for one slow reader. Further events are dropped and counted.
-pub(crate) const EVENTS: usize = 8192;
-
-/// Maximum size of the events queued for one slow reader, in bytes, estimated from their texts.
-pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
-
 /// Maximum size of a large payload's media type, and of its name, in bytes. File systems allow no longer names.
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
@@ -24,13 +18,6 @@ pub(crate) const SENDS: usize = 128;
 /// Maximum size of a message that a frontend sends without waiting for earlier answers, in bytes. A few
 /// longer messages already fill an envelope.
 pub(crate) const SEND_BYTES: usize = 1024;
-
-/// Time after which a command that sends several messages is answered even if it has sent only some of them,
-/// so that its client knows that the node is alive.
-pub(crate) const SEND_MESSAGES_TIME: Duration = Duration::from_secs(5);
-
-/// Default number of messages in the answer to a request for history.
-pub(crate) const HISTORY_SHOWN: usize = 50;
 
 /// Maximum number of messages in the answer to a request for history.
 pub const HISTORY_SHOWN_MOST: usize = 1000;

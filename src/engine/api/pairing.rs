@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use libp2p::PeerId;
 use warren_model::{Nick, Permission, Room, code::Code, roster_name::RosterName};
 
 /// The parameters of a pairing that a user requests.
@@ -20,20 +19,4 @@ pub(crate) struct PairRequest {
     pub(crate) roster_name: Option<RosterName>,
     /// How long to wait for the other machine.
     pub(crate) wait: Duration,
-}
-
-/// How a pairing has ended.
-#[derive(Clone, Debug)]
-pub(crate) struct PairOutcome {
-    /// The number from `Answer::Pairing`, which ties the outcome to its command.
-    pub(crate) number: u32,
-    /// The new contact with its local name, if the pairing has made one.
-    pub(crate) contact: Option<(PeerId, Nick)>,
-    /// The private room that both machines share as a result of this pairing.
-    pub(crate) room: Option<Room>,
-    /// Whether the contact, a permission or the room is missing or could not be stored.
-    pub(crate) is_incomplete: bool,
-    /// A text for the user, of one or more messages: who was paired with which permissions, or why nobody
-    /// was.
-    pub(crate) message: String,
 }

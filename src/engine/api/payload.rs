@@ -154,7 +154,8 @@ pub(super) mod cipher {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));
         }
-        warren_base::random::bytes().map_err(|error| Refusal::Publish(error.to_string()))
+        warren_base::random::bytes()
+            .map_err(|error| warren_rooms::RoomError::Publish(error.to_string()).into())
     }
 
     /// Encrypts a piece, or decrypts it: a stream cipher is its own inverse.

@@ -13,9 +13,10 @@ use std::{
 };
 
 use async_channel::{Receiver, Sender};
-use warren_model::{Content, Room};
+use warren_model::Room;
+use warren_rooms::{SendMode, Submission};
 
-use super::{AnswerSender, Command, PayloadCommand, Refusal, SendMode, internal::InternalRequest, reply};
+use super::{AnswerSender, Command, PayloadCommand, Refusal, internal::InternalRequest, reply};
 
 /// An entry of the queue.
 #[derive(Debug)]
@@ -40,9 +41,6 @@ pub(crate) struct Request {
     /// Whether the command comes from a page that may grant permissions, and is not `is_remote` for that reason.
     pub(crate) is_granting_page: bool,
 }
-
-/// A message, with the channel for its answer if it has one of its own.
-pub(crate) type Submission = (Content, Option<AnswerSender>);
 
 /// A client's end of the queue. Each clone gets a new client number.
 pub(super) struct RequestSender {
@@ -180,7 +178,7 @@ impl Requests {
                 client,
                 ..
             }) if client == self.latest_sender && room == *batch_room && mode == batch_mode => {
-                Some((content, Some(answer)))
+                Some((content, Some(answer.into())))
             }
             other => {
                 self.waiting.push_front(other);

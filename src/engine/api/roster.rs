@@ -1,18 +1,14 @@
 //! The commands and answers about the roster of a private room: its members, names and open invitations.
 
-use std::sync::Arc;
-
 use libp2p::PeerId;
-use warren_base::optional::Optional;
 use warren_model::{
     Nick, PeerName, Role, Room, Subject,
-    features::PRIVATE,
     invitation::terms::{InvitationId, Terms},
-    label,
     recovery_code::RecoveryCode,
     roster_name::RosterName,
 };
 use warren_private::{Device, OpenInvitation, Roster};
+use warren_rooms::CodeRequest;
 
 use super::{Holder, Refusal, devices::DeviceFault};
 
@@ -56,49 +52,12 @@ pub(crate) enum LeafState {
     Removed,
 }
 
-/// Reports that the owners of a private room have changed, or that its recovery code was used.
-#[derive(Clone, Debug)]
-pub(crate) struct OwnersChanged {
-    pub(crate) room: Room,
-    pub(crate) added: Vec<PeerId>,
-    pub(crate) removed: Vec<PeerId>,
-    pub(crate) is_recovery: bool,
-    /// A description for the user.
-    pub(crate) message: String,
-}
-
-impl OwnersChanged {
-    pub(crate) fn new(roster: &Roster, added: Vec<PeerId>, removed: Vec<PeerId>, is_recovery: bool) -> Self {
-        let room = roster.room.clone();
-        let mut message = if is_recovery {
-            format!("'{room}' was recovered with its recovery code")
-        } else {
-            format!("the owners of '{room}' have changed")
-        };
-        for (peers, what) in [(&added, "is an owner now"), (&removed, "is no longer an owner")] {
-            for peer in peers {
-                let device = roster.devices.iter().find(|device| device.peer == *peer);
-                message += &format!("; {} {what}", device.map_or_else(|| label::short(peer), Device::label));
-            }
-        }
-        OwnersChanged { room, added, removed, is_recovery, message }
-    }
-}
-
 /// The details of a newly issued invitation, for the owner that created it.
 #[derive(Clone, Debug)]
 pub(crate) struct IssuedInvitation {
     pub(crate) id: InvitationId,
     pub(crate) role: Role,
     pub(crate) terms: Terms,
-}
-
-/// Wraps a part of a command or an answer, so that a build without private rooms has no code for it.
-pub(crate) type IfPrivate<T> = Optional<Arc<T>, { PRIVATE.is_built as usize }>;
-
-pub(crate) fn if_private<T>(value: T) -> IfPrivate<T> {
-    let value = Arc::new(value);
-    Optional::new(|| value.clone())
 }
 
 /// A command that lists or changes a roster. The answer is a [`RosterAnswer`].
@@ -193,18 +152,6 @@ impl Removal {
             }
         }
     }
-}
-
-/// How a room's first recovery code is made.
-#[derive(Clone, Debug)]
-pub(crate) enum CodeRequest {
-    /// The code takes effect at once. If it `is_repeatable`, the next request returns it once more.
-    Immediate { is_repeatable: bool },
-    /// Returns a code, and neither stores it nor changes the room. So a code that is lost before the user has
-    /// written it down does not use up the room's only first code.
-    Preview,
-    /// The code of a preview takes effect.
-    Confirm(RecoveryCode),
 }
 
 /// The parameters for regaining a private room by its recovery code.

@@ -3,7 +3,9 @@
 //! For each request, the node scans one slice of the history and returns the search. The client's task sends it
 //! back until it is done. Thus the node handles other events between slices, and a search stops with its client.
 
-use super::{Answer, Handle, Refusal, search::Search};
+use warren_rooms::Search;
+
+use super::{Answer, Handle, Refusal};
 
 impl Handle {
     /// Has the node scan slices until the history ends or the answer has no space for more hits. The scan

@@ -4,7 +4,7 @@ use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;
 use warren_model::{
     HistoryExtent, Room,
-    metrics::{Histogram, RoomCounts},
+    metrics::{Histogram, RoomCounts, Stats},
 };
 use warren_net::internal::{
     named_hosts::NamedHost,
@@ -12,7 +12,7 @@ use warren_net::internal::{
 };
 use warren_peers::relay_services::Refusals;
 
-use super::{Handle, MainlineStatus, Stats};
+use super::{Handle, MainlineStatus};
 
 /// A request for a snapshot: the channel for the answer.
 pub(crate) type SnapshotRequest = Sender<SnapshotAnswer>;

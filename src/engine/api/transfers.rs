@@ -1,9 +1,7 @@
 //! The commands and states of file transfers between two peers, as frontends see them.
 
-use libp2p::PeerId;
-use warren_model::{Nick, PeerName};
+use warren_model::PeerName;
 
-use super::route::Route;
 use crate::base::files::traits::FileMetadata;
 
 /// A command about files. The answer is `Answer::Transfers`.
@@ -37,102 +35,6 @@ pub(crate) struct UploadDetails {
 pub(crate) mod obstacle {
     pub(crate) const TOO_LARGE: &str = "the peer allows only smaller files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
-    /// The prefix of `Transfer::cause` for a folder that has arrived with missing or renamed entries.
-    pub(crate) const PARTIAL: &str = "arrived with exceptions: ";
     /// The prefix of `Transfer::cause` for a folder that already has exceptions when it is offered.
     pub(crate) const OFFERED_PARTLY: &str = "offered with exceptions: ";
-}
-
-/// A file on its way to or from a peer.
-#[derive(Clone, Debug)]
-pub(crate) struct Transfer {
-    /// Identifies the transfer at this node, also after a restart.
-    pub number: u64,
-    pub peer: PeerId,
-    pub nick: Option<Nick>,
-    /// Whether this node is the receiver.
-    pub is_inbound: bool,
-    /// The file's name, without directories and unprintable characters.
-    pub name: String,
-    /// The file's size in bytes.
-    pub size: u64,
-    /// The number of bytes that are uploaded, sent, or received and verified.
-    pub offset: u64,
-    pub state: TransferState,
-    /// Where the file is, or will be. Empty for an upload.
-    pub path: String,
-    /// Why the transfer has failed or is waiting. Empty if there is no reason to report.
-    pub cause: String,
-}
-
-impl Transfer {
-    /// Describes the entries that are missing or renamed in a folder that has arrived.
-    ///
-    /// Such a transfer counts as failed, because programs rely on [`TransferState::Done`] meaning complete.
-    pub(crate) fn exceptions(&self) -> Option<&str> {
-        if self.state == TransferState::Failed { self.cause.strip_prefix(obstacle::PARTIAL) } else { None }
-    }
-}
-
-/// How fast a transfer runs, and by which path. Only a running transfer has these values.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pace {
-    /// The rate of the last few seconds. `None` until that is known.
-    pub(crate) bytes_per_second: Option<u64>,
-    /// The best connection to the peer, to which a transfer moves within seconds.
-    pub(crate) route: Option<Route>,
-}
-
-impl Pace {
-    /// Returns the time that the rest of `transfer` takes at this rate, rounded up. `None` if it does not move.
-    pub(crate) fn seconds_left(&self, transfer: &Transfer) -> Option<u64> {
-        let rate = self.bytes_per_second.filter(|rate| *rate > 0)?;
-        Some(transfer.size.saturating_sub(transfer.offset).div_ceil(rate))
-    }
-}
-
-/// The state of a transfer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TransferState {
-    /// The node does not have the whole file to send yet.
-    Preparing,
-    /// The receiver has not accepted the offer yet.
-    Offered,
-    /// The transfer waits for the peer.
-    Waiting,
-    Running,
-    /// The whole file is on the receiver's disk.
-    Done,
-    /// A user at either end has declined or cancelled the transfer.
-    Cancelled,
-    Failed,
-}
-
-impl TransferState {
-    pub(crate) const ALL: [Self; 7] = [
-        Self::Preparing,
-        Self::Offered,
-        Self::Waiting,
-        Self::Running,
-        Self::Done,
-        Self::Cancelled,
-        Self::Failed,
-    ];
-
-    /// Returns the state's name in JSON and on disk.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Self::Preparing => "preparing",
-            Self::Offered => "offered",
-            Self::Waiting => "waiting",
-            Self::Running => "running",
-            Self::Done => "done",
-            Self::Cancelled => "cancelled",
-            Self::Failed => "failed",
-        }
-    }
-
-    pub(crate) fn has_ended(self) -> bool {
-        matches!(self, Self::Done | Self::Cancelled | Self::Failed)
-    }
 }

@@ -5,19 +5,20 @@
 
 use libp2p::PeerId;
 use warren_model::{
-    Content, Invitation, Message, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
-    invitation::terms::Terms, roster_name::RosterName,
+    Content, Invitation, Message, Nick, Pattern, PeerName, Role, Room,
+    cursor::Cursor,
+    event::{Direct, OutboxMessage, Transfer, WhoAmI, if_private},
+    invitation::terms::Terms,
+    roster_name::RosterName,
 };
+use warren_rooms::{Earlier, Paging, RoomInfo, Search, SendMode, Start, SubjectFilter};
 
 use super::{
-    Answer, Command, ContactCommand, Diagnosis, Direct, Earlier, FileCommand, Handle, Holder, MailCommand,
-    OutboxMessage, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer, TunnelCommand,
-    UploadDetails, WhoAmI,
-    filter::SubjectFilter,
+    Answer, Command, ContactCommand, Diagnosis, FileCommand, Handle, Holder, MailCommand, PeerInfo, Refusal,
+    TunnelCommand, UploadDetails,
     internal::InternalRequest,
     payload::{LargePayload, PayloadCommand},
-    roster::{RosterAnswer, RosterCommand, if_private},
-    search::Search,
+    roster::{RosterAnswer, RosterCommand},
 };
 
 /// A room that the node has joined.
@@ -109,7 +110,7 @@ impl Handle {
         messages: Vec<Content>,
         mode: SendMode,
     ) -> Result<SentMessages, Refusal> {
-        let result = self.request(mode.apply(Command::SendMessages { room: Some(room), messages })).await;
+        let result = self.request(Command::SendMessages { room: Some(room), messages }.in_mode(mode)).await;
         answer!(result, Answer::SentMessages { ids, refusal, .. } => SentMessages { count: ids.len(), refusal })
     }
 

@@ -24,10 +24,7 @@ use super::{
     removals, room_names, shown,
     stage::Stage,
 };
-use crate::{
-    base::files,
-    engine::{rooms::endings, settings::Kept},
-};
+use crate::{base::files, engine::settings::Kept};
 
 /// Where and how to restore a backup.
 pub(crate) struct Destination {
@@ -102,7 +99,7 @@ pub(crate) fn restore(
     let contents = reader.finish()?;
     // The file `runs` records how far the node has numbered its messages. A backup leaves it out, since an
     // old copy would be wrong, so a special version for a restored node is written here.
-    state_stage.write(Path::new(names::RUNS), &endings::file_after_restore())?;
+    state_stage.write(Path::new(names::RUNS), &warren_rooms::file_after_restore())?;
     state_stage.write(Path::new(names::MQTT_MARK), b"")?;
     room_names::prepare(&state_stage, &contents, &destination.dir, destination.public_rooms_in)?;
     removals::prepare(&state_stage, &destination.dir)?;

@@ -4,13 +4,10 @@
 use std::path::Path;
 
 use warren_base::{store, text_input};
-use warren_model::Room;
+use warren_model::{Room, is_lobby};
+use warren_rooms::limits::ROOM_NAMES_FILE_BYTES;
 
 use super::{Contents, Result, names, stage::Stage};
-use crate::engine::{
-    rooms::{known_names, limits::ROOM_NAMES_FILE_BYTES},
-    settings::is_lobby,
-};
 
 /// Marks the staged list as restored, and adds the public rooms that only other files of the backup know. Up to
 /// version 0.7, a node without a private room had no list. `dir` is the state directory.
@@ -21,12 +18,12 @@ pub(super) fn prepare(
     public_rooms_in: fn(&str, &str) -> Vec<Room>,
 ) -> Result<()> {
     let list_path = Path::new(names::ROOM_NAMES);
-    let mark_path = known_names::restore_mark(list_path);
+    let mark_path = warren_rooms::known_names::restore_mark(list_path);
     let list = stage.read_text(list_path);
     let has_keys = contents.permanent_files.contains(&"private-rooms");
     let mut public = Vec::new();
     // Without a sound list, a remembered or configured name may be that of a private room.
-    if list.as_deref().map_or(!has_keys, known_names::is_intact) {
+    if list.as_deref().map_or(!has_keys, warren_rooms::known_names::is_intact) {
         public.clone_from(&contents.public_rooms);
     }
     if list.is_some() {
@@ -40,9 +37,11 @@ pub(super) fn prepare(
     }
     // A missing or unreadable file lists no private name.
     let replaced = store::read(&dir.join(list_path), ROOM_NAMES_FILE_BYTES).unwrap_or_default();
-    if let Some(text) =
-        known_names::after_restore(&list.unwrap_or_default(), &public, &text_input::decode(&replaced))
-    {
+    if let Some(text) = warren_rooms::known_names::after_restore(
+        &list.unwrap_or_default(),
+        &public,
+        &text_input::decode(&replaced),
+    ) {
         stage.write(list_path, text.as_bytes())?;
     }
     stage.write(&mark_path, b"")

@@ -16,13 +16,10 @@ use futures::future::BoxFuture;
 use libp2p::PeerId;
 use warren_base::store::DriveFile;
 use warren_model::{Room, Timestamp, cursor::Author, dating::Steady, large::PayloadId};
+use warren_rooms::{Claim, Referrer};
 
 use super::{Reply, limits};
-use crate::engine::{
-    api::Pieces,
-    limits::LARGE_BYTES,
-    rooms::{Claim, Referrer},
-};
+use crate::engine::{api::Pieces, limits::LARGE_BYTES};
 
 /// The cache may have `budget / PAYLOAD_ENTRY_BYTES` entries, within [`limits::PAYLOAD_ENTRY_BOUNDS`]. An
 /// entry takes about 300 bytes, and at most half of the entries have their large payloads stored.

@@ -12,6 +12,7 @@ use libp2p::{PeerId, Stream};
 use warren_base::{backoff::Backoff, timeout::io_timeout};
 use warren_model::{Room, cursor::author_of, metrics::PayloadLoss};
 use warren_net::internal::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk};
+use warren_rooms::limits::HISTORY_YOUNG;
 
 use super::{
     Blobs, Outcome, View,
@@ -21,10 +22,7 @@ use super::{
 };
 use crate::{
     base::logs,
-    engine::{
-        api::{Pieces, Refusal},
-        limits::HISTORY_YOUNG,
-    },
+    engine::api::{Pieces, Refusal},
 };
 
 /// Maximum number of large payloads that are fetched at once. The limit is doubled for large payloads that

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::Room;
+use warren_rooms::{RoomError, limits::CONFIRM_PATIENCE};
 
 use super::{
     Blobs, Reply, View,
@@ -20,10 +21,7 @@ use super::{
 };
 use crate::{
     base::logs,
-    engine::{
-        api::{Refusal, reply},
-        rooms::limits::CONFIRM_PATIENCE,
-    },
+    engine::api::{Refusal, reply},
 };
 
 /// Maximum number of neighbours that are asked at once whether they have a publisher's large payloads.
@@ -126,7 +124,7 @@ impl Blobs {
                 Some(answer) if !is_unconfirmed || node_stays => {
                     return Some((room, message_count, answer));
                 }
-                Some(answer) => reply(&answer, Err(Refusal::Undelivered(why.into()))),
+                Some(answer) => reply(&answer, Err(Refusal::from(RoomError::Undelivered(why.into())))),
                 None if is_unconfirmed => logs::warn!("{why}"),
                 None => {}
             }

@@ -21,6 +21,7 @@ use warren_base::{
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_history::limits::HISTORY_SAVE;
 use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId, metrics::PayloadLoss};
+use warren_rooms::RoomError;
 
 use super::{
     Blobs, Outcome, Reply, View,
@@ -79,7 +80,7 @@ impl Blobs {
     pub(crate) fn get(&mut self, room: Room, id: PayloadId, may_fetch: bool, answer: Reply, view: &View<'_>) {
         let is_joined = view.rooms.membership().members(&room).is_some();
         if !is_joined && !view.rooms.log().has_left(&room) {
-            return reply(&answer, Err(Refusal::NotInRoom(room)));
+            return reply(&answer, Err(Refusal::from(RoomError::NotInRoom(room))));
         }
         // No member of a room that this node has left is asked.
         let may_fetch = may_fetch && is_joined;

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use smol::future::{block_on, zip};
 use warren_base::testing::duplex;
 use warren_model::{Content, Data, Pass, Timestamp, envelope, large::Large};
+use warren_rooms::Claim;
 
 use super::{
     cache::{Need, NoSpace, State},
@@ -14,7 +15,7 @@ use super::{
     wire::Window,
     *,
 };
-use crate::engine::{api::Pieces, limits::PAYLOAD_PIECE_BYTES, rooms::Claim};
+use crate::engine::{api::Pieces, limits::PAYLOAD_PIECE_BYTES};
 
 const KB: usize = 1024;
 

@@ -2,7 +2,7 @@
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
 use prost::Message as _;
-use warren_model::Timestamp;
+use warren_model::{Timestamp, event::MailState};
 use warren_net::internal::protocols::frame;
 use warren_private::sealed;
 
@@ -11,7 +11,7 @@ use super::{
     store::{Store, StoredMessage},
     wire::{self, Card, Request},
 };
-use crate::engine::{api::MailState, directory::Seen};
+use crate::engine::directory::Seen;
 
 /// Reads the input as a stream of requests, as a card and as a journal. Then it changes a valid direct
 /// message and a valid deposit: each three bytes are a position and the bits to flip there.

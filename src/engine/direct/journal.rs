@@ -25,13 +25,13 @@ use warren_base::{
     hash::sha256,
     store::{StateFile, Written},
 };
-use warren_model::Nick;
+use warren_model::{Nick, event::MailState};
 
 use super::{
     limits,
     store::{Store, StoredMessage},
 };
-use crate::engine::{api::MailState, directory::Seen};
+use crate::engine::directory::Seen;
 
 /// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;

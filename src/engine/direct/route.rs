@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_base::backoff::Backoff;
+use warren_model::event::MailState;
 
 use super::{limits, store::StoredMessage};
-use crate::engine::api::MailState;
 
 /// The pauses between failed offers.
 const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, MAIL_RETRY_DOUBLINGS);

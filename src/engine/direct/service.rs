@@ -26,6 +26,7 @@ use warren_base::{
 use warren_model::{
     PeerName,
     envelope::{self, Body, Envelope},
+    event::{Direct, Event, MailEvent, MailState},
     limits::TEXT_BYTES,
     removed,
 };
@@ -34,6 +35,7 @@ use warren_net::internal::{
     resolved::Resolution,
 };
 use warren_peers::Connections;
+use warren_rooms::{EventBus, RoomError, Rooms};
 
 use self::sending::ActiveRoute;
 use super::{
@@ -45,10 +47,9 @@ use super::{
 use crate::{
     base::logs,
     engine::{
-        api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
+        api::{Answer, MailCommand, Refusal, reply},
         directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
-        rooms::Rooms,
         settings::MailConfig,
     },
 };
@@ -377,9 +378,9 @@ impl Mail {
         seen: &mut Seen,
     ) -> Result<(), Refusal> {
         match text.len() {
-            0 => return Err(Refusal::EmptyText),
+            0 => return Err(RoomError::EmptyText.into()),
             1..=TEXT_BYTES => {}
-            bytes => return Err(Refusal::TooLong(bytes)),
+            bytes => return Err(RoomError::TooLong(bytes).into()),
         }
         let peers = Directory::new(rooms, leaves, seen).recipients(name)?;
         let mut result = Ok(());
@@ -397,9 +398,9 @@ impl Mail {
         }
         result.map_err(|refusal| match sent.len() {
             0 => refusal,
-            count => {
-                Refusal::Undelivered(format!("{refusal}. It is sent to {count} of the devices of '{name}'"))
-            }
+            count => Refusal::from(RoomError::Undelivered(format!(
+                "{refusal}. It is sent to {count} of the devices of '{name}'"
+            ))),
         })
     }
 
@@ -437,7 +438,7 @@ impl Mail {
         let message = StoredMessage::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_space_for(&message) {
             let advice = "or drop those to a device that is gone with 'warren remove'";
-            let full = || refusal(&format!("{}, {advice}", Refusal::OUTBOX_FULL));
+            let full = || refusal(&format!("{}, {advice}", RoomError::OUTBOX_FULL));
             let expired = self.store.expire_for(&message).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }

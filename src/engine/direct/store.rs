@@ -10,11 +10,11 @@
 
 use libp2p::PeerId;
 use warren_base::{flat::FlatMap, hash::sha256};
-use warren_model::MessageId;
+use warren_model::{MessageId, event::MailState};
 use warren_net::internal::{scope::Prefix, shares::Origin};
 
 use super::limits;
-use crate::engine::{api::MailState, limits::MAILBOX_OWNERS};
+use crate::engine::limits::MAILBOX_OWNERS;
 
 /// Maximum part of a box that all senders in one network may use together, because peer IDs cost nothing.
 const MAIL_NETWORK_BYTES: usize = limits::MAIL_BOX_BYTES / 2;

@@ -4,11 +4,9 @@
 
 use libp2p::PeerId;
 use warren_model::{Nick, PeerName, Room, leaf, limits::PEER_ID_END, roster_name::are_alike};
+use warren_rooms::Rooms;
 
-use crate::engine::{
-    api::{Refusal, roster::LeafState},
-    rooms::Rooms,
-};
+use crate::engine::api::{Refusal, roster::LeafState};
 
 /// The source from which the directory learns of leaves.
 pub(crate) trait LeafList {

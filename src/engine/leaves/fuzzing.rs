@@ -3,6 +3,7 @@
 use prost::Message;
 use warren_model::{Subject, leaf};
 use warren_net::internal::fuzzing::{key, round_trip};
+use warren_rooms::{BridgedMessage, FarEnd};
 
 use super::{
     Registry, Uplink,
@@ -10,7 +11,6 @@ use super::{
     registry::{NameUse, hash_of},
     wire::{Frame, Greeting},
 };
-use crate::engine::rooms::{BridgedMessage, FarEnd};
 
 pub(crate) fn file(input: &[u8]) -> bool {
     round_trip(input, &|bytes| {

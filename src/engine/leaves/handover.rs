@@ -5,7 +5,7 @@
 //! the command was carried out, so the hub reports a gap instead of sending the command again. To keep that
 //! rare, the hub sends no command into a link that may be dead: it probes the leaf first.
 
-use crate::engine::rooms::BridgedMessage;
+use warren_rooms::BridgedMessage;
 
 /// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and
 /// one commit to the hub's history, and a leaf that restarts in the middle of a backlog loses about one

@@ -23,6 +23,7 @@ use warren_model::{
     roster_name::RosterName,
 };
 use warren_private::{OpenInvitation, PrivateError, invitation_id};
+use warren_rooms::{FarEnd, RoomError, Rooms};
 
 use super::{
     links::{LinkOutput, Links, fault_subject},
@@ -39,7 +40,6 @@ use crate::{
             roster::{DroppedCommands, Fleet, LeafDevice, LeafState},
         },
         directory::leaves::{FoundLeaf, LeafList},
-        rooms::{FarEnd, Rooms},
     },
 };
 
@@ -522,7 +522,7 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<Approval, Refusal> {
-        let applicant = self.registry.applicant(&peer).ok_or(Refusal::NotAMember(peer))?;
+        let applicant = self.registry.applicant(&peer).ok_or(RoomError::NotAMember(peer))?;
         let named_at = self.registry.next_named_at(unix_seconds(rooms));
         let new = Enrolment { named_at, ..applicant.enrolment.clone() };
         if rooms.roster(&room)?.has_name(new.name.as_str()) {

@@ -18,6 +18,7 @@ use warren_model::{
     leaf::{self, LeafRoom, Renamed},
     profile::Profile,
 };
+use warren_rooms::{FarEnd, RoomError, Rooms, limits::CONFIRM_PATIENCE};
 
 use super::{
     links::{LinkOutput, Links},
@@ -25,10 +26,7 @@ use super::{
     uplink::Uplink,
     wire::Greeting,
 };
-use crate::engine::{
-    api::{Answer, Refusal, reply},
-    rooms::{FarEnd, Rooms, limits::CONFIRM_PATIENCE},
-};
+use crate::engine::api::{Answer, Refusal, reply};
 
 /// Pauses between a leaf's calls to a hub that refuses it.
 const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most: Duration::from_secs(30) };
@@ -234,7 +232,7 @@ impl Leaf {
                 return false;
             }
             if now >= *deadline {
-                reply(answer, Err(Refusal::Undelivered(Refusal::HUB_SILENT.into())));
+                reply(answer, Err(Refusal::from(RoomError::Undelivered(Refusal::HUB_SILENT.into()))));
                 return false;
             }
             true

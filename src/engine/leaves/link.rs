@@ -23,6 +23,7 @@ use warren_model::{
     limits::TEXT_BYTES,
     provenance::{Epoch, Source},
 };
+use warren_rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read};
 
 use super::{
     fault_kinds::FaultKinds,
@@ -32,13 +33,7 @@ use super::{
     transit::Transit,
     wire::Frame,
 };
-use crate::{
-    base::logs,
-    engine::{
-        api::LargePayload,
-        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read},
-    },
-};
+use crate::{base::logs, engine::api::LargePayload};
 
 /// Maximum number of frames queued for a stream. A window has fewer messages, so only a peer that does not
 /// read reaches this limit.

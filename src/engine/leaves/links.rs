@@ -13,6 +13,7 @@ use std::{
     collections::VecDeque,
     time::{Duration, Instant},
 };
+use warren_rooms::{RoomAnswer, RoomError};
 
 use async_channel::Receiver;
 use libp2p::PeerId;
@@ -29,6 +30,7 @@ use warren_model::{
     profile::Profile,
     space::Cost,
 };
+use warren_rooms::{Arrival, Bridge, FarEnd, Outcome, Read};
 
 use super::{
     fault_kinds::FaultKinds,
@@ -37,13 +39,7 @@ use super::{
     returns::Returns,
     wire::{Frame, Greeting},
 };
-use crate::{
-    base::logs,
-    engine::{
-        api::{Answer, LargePayload, Refusal},
-        rooms::{Arrival, Bridge, FarEnd, Outcome, Read},
-    },
-};
+use crate::{base::logs, engine::api::LargePayload};
 
 /// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish
 /// in between.
@@ -120,7 +116,7 @@ struct LogEnd {
 
 /// A commit that records some links, each given by its peer and its number.
 struct Recording {
-    result: Receiver<Result<Answer, Refusal>>,
+    result: Receiver<Result<RoomAnswer, RoomError>>,
     links: Vec<(PeerId, u32)>,
     began_at: Instant,
 }

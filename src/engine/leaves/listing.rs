@@ -9,12 +9,10 @@ use warren_model::{
     Nick, Room,
     leaf::{self, LinkState},
 };
+use warren_rooms::Rooms;
 
 use super::{Leaves, registry::Registry};
-use crate::engine::{
-    directory::leaves::{LeafEntry, LeafList},
-    rooms::Rooms,
-};
+use crate::engine::directory::leaves::{LeafEntry, LeafList};
 
 impl Leaves {
     /// Returns the state of the link to the hub if this node is a leaf in `room`, and otherwise the state of

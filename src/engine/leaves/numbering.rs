@@ -2,8 +2,7 @@
 //! reading before, so the leaf leaves their sources out, and the hub counts along. It does no I/O.
 
 use warren_model::{cursor::Author, provenance::Source};
-
-use crate::engine::rooms::BridgedMessage;
+use warren_rooms::BridgedMessage;
 
 /// The state of one link's readings, at either end.
 #[derive(Default)]

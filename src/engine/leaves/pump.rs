@@ -15,6 +15,7 @@ use smol::{future, lock::Semaphore};
 use warren_base::{mutex::Mutex, timeout::io_timeout};
 use warren_model::{Room, Subject, large::Large};
 use warren_net::internal::protocols::frame;
+use warren_rooms::BridgedMessage;
 
 use super::{
     limits,
@@ -26,7 +27,6 @@ use crate::{
     engine::{
         api::{Handle, LargePayload, Refusal},
         limits::PAYLOAD_PIECE_BYTES,
-        rooms::BridgedMessage,
     },
 };
 

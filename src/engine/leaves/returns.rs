@@ -8,12 +8,10 @@ use std::{collections::VecDeque, time::Instant};
 use libp2p::PeerId;
 use warren_base::flat::FlatMap;
 use warren_model::large::Large;
+use warren_rooms::{Bridge, BridgedMessage};
 
 use super::{limits, link::Link, wire::Frame};
-use crate::engine::{
-    limits::PAYLOAD_PIECE_BYTES,
-    rooms::{Bridge, BridgedMessage},
-};
+use crate::engine::limits::PAYLOAD_PIECE_BYTES;
 
 #[derive(Default)]
 pub(super) struct Returns {

@@ -7,8 +7,7 @@
 use libp2p::StreamProtocol;
 use warren_history::Summary as MissingMessages;
 use warren_model::{cursor::Mark, provenance::Epoch};
-
-use crate::engine::rooms::BridgedMessage;
+use warren_rooms::BridgedMessage;
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 

@@ -1,8 +1,9 @@
 //! The client that has given a command.
 
 use warren_model::features::Feature;
+use warren_rooms::SendMode;
 
-use crate::engine::api::{Answer, AnswerSender, Command, Refusal, Request, SendMode, reply};
+use crate::engine::api::{Answer, AnswerSender, Command, Refusal, Request, reply};
 
 /// A client that waits for the answer to a command.
 pub(super) struct Client {

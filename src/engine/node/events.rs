@@ -17,7 +17,7 @@ use libp2p::{
     ping,
     swarm::{ConnectionId, DialError, SwarmEvent},
 };
-use warren_model::{features, metrics::Metrics};
+use warren_model::{event::Event, features, metrics::Metrics};
 use warren_net::internal::{
     connections::{
         address_book::Source,
@@ -37,7 +37,7 @@ use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
     path_events, relaying, rooms::members,
 };
-use crate::{base::logs, engine::api::Event};
+use crate::base::logs;
 
 /// An operation of NAT traversal. It gets a view of the rest of the node, and appends the actions that it
 /// requests.

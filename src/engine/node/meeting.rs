@@ -16,7 +16,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, multiaddr::Protocol};
 use warren_base::accounts::Account;
 use warren_model::{
-    Room,
+    DEFAULT_ROOM, Room,
     limits::RELATIONS,
     relation::{Relation, With},
     room_members::RoomMembers,
@@ -40,12 +40,7 @@ use warren_peers::{
 use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
     base::logs,
-    engine::{
-        api::MainlineStatus,
-        contacts::Paired,
-        pairing::Pairing,
-        settings::{Config, DEFAULT_ROOM},
-    },
+    engine::{api::MainlineStatus, contacts::Paired, pairing::Pairing, settings::Config},
 };
 
 /// The subsystems that [`poll`] reads, and those with which it dials.

@@ -12,9 +12,14 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 use warren_base::optional::Optional;
-use warren_model::{Room, features};
+use warren_model::{
+    Room,
+    event::{Event, PairOutcome},
+    features,
+};
 use warren_net::internal::{protocols::Streams, scope};
 use warren_peers::meeting::Meeting;
+use warren_rooms::EventBus;
 
 use self::greeting::Greeting;
 use super::{
@@ -28,7 +33,7 @@ use super::{
 use crate::{
     base::{files, logs},
     engine::{
-        api::{Answer, Event, EventBus, PairOutcome, PairRequest, Refusal, directions::Directions},
+        api::{Answer, PairRequest, Refusal, directions::Directions},
         pairing::{self, OpenPairing, Pairing, Partner},
         settings::{Config, MainlineConfig},
     },

@@ -14,7 +14,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::delay::Delay;
-use warren_model::{Nick, PeerName, features, label};
+use warren_model::{Nick, PeerName, event::Route, features, label};
 use warren_net::internal::{
     connections::{
         table::AGENT,
@@ -33,7 +33,7 @@ use crate::engine::api::{
     Answer, AnswerSender, Refusal,
     limits::PING_WAIT,
     reply,
-    route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
+    route::{Pong, RelayKind, WhyRelayed, describe_throttling},
 };
 
 /// Maximum number of pings in progress. Each holds a lease and a stream.

@@ -17,11 +17,11 @@
 
 use libp2p::PeerId;
 use warren_base::{store::StateFile, text_input};
-use warren_model::{Nick, Room, features, limits};
+use warren_model::{DEFAULT_ROOM, Nick, Room, features, is_lobby, limits};
 
 use crate::{
     base::{files, limits::REMEMBERED_FILE_BYTES},
-    engine::settings::{Config, DEFAULT_ROOM, is_lobby},
+    engine::settings::Config,
 };
 
 const HEADER: &str = "warren remembered 1";

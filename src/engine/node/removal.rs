@@ -9,6 +9,7 @@ use libp2p::PeerId;
 use warren_base::optional::Optional;
 use warren_model::{PeerName, Room, Timestamp, features, removed::REMOVED_DEVICES};
 use warren_private::PrivateError;
+use warren_rooms::RoomError;
 
 use super::{
     Node,
@@ -66,7 +67,7 @@ impl Node {
         let mut removal = Removal::new(first, self.name_of(&first));
         let local = *self.swarm.local_peer_id();
         if peers.contains(&local) {
-            return Err(Refusal::NotAMember(local));
+            return Err(RoomError::NotAMember(local).into());
         }
         let leaves = self.with_rooms(|rooms, node| rooms.check_removal(&peers, origin, node));
         let leaves = leaves.transpose()?.unwrap_or_default();

@@ -27,6 +27,7 @@ mod settings;
 #[cfg_attr(not(feature = "metrics"), path = "inert/snapshot.rs")]
 pub(super) mod snapshot;
 mod status;
+mod storing;
 
 use std::time::{Instant, SystemTime};
 
@@ -42,15 +43,15 @@ use warren_base::{accounts::Account, memory, optional::Optional};
 use warren_gossip::internal as gossip;
 use warren_model::{Nick, features, room_members::RoomMembers};
 use warren_net::internal::protocols::Streams;
+use warren_rooms::{Context, EventBus, Rooms};
 
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
 use crate::engine::{
-    api::{EventBus, Handle},
+    api::Handle,
     boards::Boards,
     direct::Mail,
     directory::{self, Directory, Seen},
     pulse::Pulse,
-    rooms::{Context, Rooms},
     settings::Config,
     transfers::Transfers,
 };

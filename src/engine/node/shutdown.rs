@@ -11,11 +11,15 @@ use libp2p::PeerId;
 use smol::future;
 use warren_base::{delay::Delay, faults::FaultList, optional::run_if};
 use warren_model::features::{MQTT, ROOMS};
+use warren_rooms::{
+    EventBus,
+    limits::{DELIVERY, DELIVERY_LOOK},
+};
 
 use super::{LoopEvent, Node};
 use crate::engine::{
-    api::{Answer, EventBus, Refusal, reply},
-    limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
+    api::{Answer, Refusal, reply},
+    limits::GOODBYE,
 };
 
 /// Maximum wait for peers to receive the last messages, after the MQTT server has delayed the shutdown.

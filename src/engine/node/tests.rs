@@ -8,13 +8,10 @@ use warren_net::internal::{
     protocols::{Streams, streams},
     transport::TransportSet,
 };
+use warren_rooms::{EventBus, Rooms, Settings};
 
 use super::Node;
-use crate::engine::{
-    api::EventBus,
-    rooms::{Rooms, Settings},
-    settings::{Config, common::CommonSettings, keep},
-};
+use crate::engine::settings::{Config, common::CommonSettings, keep};
 
 /// Returns a configuration without files, listen addresses, mDNS and port mapping.
 pub(super) fn config() -> Config {

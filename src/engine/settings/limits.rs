@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::engine::limits::HISTORY_YOUNG;
+use warren_rooms::limits::HISTORY_YOUNG;
 
 /// How long messages are kept even with `--keep off`. It covers the time to notice a dead connection and to
 /// find another path, so that the messages lost with that connection can still be recovered.

@@ -10,8 +10,9 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use warren_base::{base64, hash::sha256, store};
+use warren_base::{base64, hash::sha256};
 use warren_model::features;
+use warren_rooms::NameNotes;
 
 use super::{
     Config, ControlSocket,
@@ -25,87 +26,54 @@ pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warre
 /// The control sockets of those system services.
 pub(crate) const SERVICE_SOCKETS: [&str; 2] = ["/run/warren/control", "/var/run/warren/control"];
 
-/// The notes of one node. The default is no notes, as for a node that is embedded in another program.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct NameNotes {
-    /// The note in the user's home directory.
-    pub(crate) in_home: Option<PathBuf>,
-    /// The target of `in_home` if the state is in the temporary directory. The note is then a symbolic link
-    /// to this file of names, so that it expires with the state.
-    pub(crate) link_target: Option<PathBuf>,
-    /// The note beside the control socket, for users who may not open that socket.
-    pub(crate) beside_socket: Option<PathBuf>,
-    /// The lists of names of the states that the node may have had before: the default one if the user's
-    /// configuration file has moved the state, and all of this machine if a blank file may have lost that option.
-    pub(crate) inherited: Vec<PathBuf>,
-    /// See [`Self::replaced_by_restores`].
-    pub(crate) replaced: Vec<PathBuf>,
+/// Returns the paths of the notes for a node with this configuration.
+pub(crate) fn name_notes(config: &Config) -> NameNotes {
+    let Some(Ok(keys_file)) = config.private_rooms.as_ref().map(path::absolute) else {
+        return NameNotes::default();
+    };
+    let has_keys_in = |dir: &Path| keys_file == dir.join("private-rooms");
+    // Commands look in these directories anyway, so a node there needs no note in the home directory.
+    let is_in_searched_dir = home_state_dir().is_some_and(|dir| has_keys_in(&dir))
+        || SERVICE_STATE_DIRS.iter().any(|dir| has_keys_in(dir.as_ref()));
+    // All of a user's notes share one directory, so each is named by a hash of its key file's path.
+    let name = base64::encode_url(&sha256(keys_file.as_os_str().as_bytes()));
+    let in_home = match notes_dir() {
+        Some(dir) if !is_in_searched_dir && has_own_home() => Some(dir.join(name)),
+        _ => None,
+    };
+    let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
+    // A note that would outlast a state in the temporary directory becomes a link into that state.
+    let would_outlast_state = is_temporary(&keys_file) && !in_home.as_ref().is_some_and(is_temporary);
+    let beside_socket = match &config.control {
+        _ if !features::CONTROL.is_built => None,
+        ControlSocket::At(path) | ControlSocket::Usual(path) => {
+            SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket)).then(|| NameNotes::beside(path))
+        }
+        ControlSocket::Off => None,
+    };
+    let former_state_dir =
+        usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !has_keys_in(dir));
+    let mut former_state_dirs = Vec::from_iter(former_state_dir);
+    let mut inherited = Vec::new();
+    if features::PRIVATE.is_built && config.source.blank_file.is_some() {
+        former_state_dirs.extend(SERVICE_STATE_DIRS.map(PathBuf::from));
+        inherited.extend(
+            notes_dir().into_iter().flat_map(fs::read_dir).flatten().flatten().map(|note| note.path()),
+        );
+    }
+    inherited.extend(former_state_dirs.iter().map(|dir| NameNotes::beside(&dir.join("private-rooms"))));
+    NameNotes {
+        in_home,
+        link_target: would_outlast_state.then(|| NameNotes::beside(&keys_file)),
+        beside_socket,
+        inherited,
+        replaced: NameNotes::replaced_by_restores(&keys_file),
+    }
 }
 
-impl NameNotes {
-    /// Returns the paths of the notes for a node with this configuration.
-    pub(crate) fn of(config: &Config) -> Self {
-        let Some(Ok(keys_file)) = config.private_rooms.as_ref().map(path::absolute) else {
-            return Self::default();
-        };
-        let has_keys_in = |dir: &Path| keys_file == dir.join("private-rooms");
-        // Commands look in these directories anyway, so a node there needs no note in the home directory.
-        let is_in_searched_dir = home_state_dir().is_some_and(|dir| has_keys_in(&dir))
-            || SERVICE_STATE_DIRS.iter().any(|dir| has_keys_in(dir.as_ref()));
-        // All of a user's notes share one directory, so each is named by a hash of its key file's path.
-        let name = base64::encode_url(&sha256(keys_file.as_os_str().as_bytes()));
-        let in_home = match Self::dir() {
-            Some(dir) if !is_in_searched_dir && has_own_home() => Some(dir.join(name)),
-            _ => None,
-        };
-        let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
-        // A note that would outlast a state in the temporary directory becomes a link into that state.
-        let would_outlast_state = is_temporary(&keys_file) && !in_home.as_ref().is_some_and(is_temporary);
-        let beside_socket = match &config.control {
-            _ if !features::CONTROL.is_built => None,
-            ControlSocket::At(path) | ControlSocket::Usual(path) => {
-                SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket)).then(|| Self::beside(path))
-            }
-            ControlSocket::Off => None,
-        };
-        let former_state_dir =
-            usual_state_dir().filter(|dir| config.source.leaves_state_to_user && !has_keys_in(dir));
-        let mut former_state_dirs = Vec::from_iter(former_state_dir);
-        let mut inherited = Vec::new();
-        if features::PRIVATE.is_built && config.source.blank_file.is_some() {
-            former_state_dirs.extend(SERVICE_STATE_DIRS.map(PathBuf::from));
-            inherited.extend(
-                Self::dir().into_iter().flat_map(fs::read_dir).flatten().flatten().map(|note| note.path()),
-            );
-        }
-        inherited.extend(former_state_dirs.iter().map(|dir| Self::beside(&dir.join("private-rooms"))));
-        NameNotes {
-            in_home,
-            link_target: would_outlast_state.then(|| Self::beside(&keys_file)),
-            beside_socket,
-            inherited,
-            replaced: Self::replaced_by_restores(&keys_file),
-        }
-    }
-
-    /// Returns the files of names that restores have moved out of the state directory of `keys_file`. They list
-    /// the private rooms that the node entered after its backup was made.
-    pub(crate) fn replaced_by_restores(keys_file: &Path) -> Vec<PathBuf> {
-        let folders =
-            (1..u32::MAX).map(|number| keys_file.with_file_name(format!("before-restore-{number}")));
-        let folders = folders.take_while(|folder| store::exists(folder));
-        folders.map(|folder| Self::beside(&folder.join("private-rooms"))).collect()
-    }
-
-    /// Returns the directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.
-    pub(crate) fn dir() -> Option<PathBuf> {
-        home_state_dir().map(|dir| dir.join("other-nodes"))
-    }
-
-    /// Returns the file of names that belongs to a file of room keys, or to a control socket.
-    pub(crate) fn beside(path: &Path) -> PathBuf {
-        store::with_suffix(path, ".names")
-    }
+/// Returns the directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.
+pub(crate) fn notes_dir() -> Option<PathBuf> {
+    home_state_dir().map(|dir| dir.join("other-nodes"))
 }
 
 /// Whether the home directory belongs to the effective user. Under sudo, `HOME` may be that of another user,

@@ -15,7 +15,7 @@ use super::IdentitySource;
 pub(crate) struct Kept {
     /// The address book.
     pub peers: PathBuf,
-    /// The upper bound of the clock that gives messages their timestamps, see `crate::engine::rooms::clock`.
+    /// The upper bound of the clock that gives messages their timestamps, see `warren_rooms::clock`.
     pub clock: PathBuf,
     /// Lines that were typed at a terminal.
     pub history: PathBuf,

@@ -11,6 +11,10 @@ use std::{
 
 use libp2p::PeerId;
 use warren_base::hash::sha256;
+use warren_model::{
+    event::{Transfer, TransferState},
+    file_name,
+};
 
 use super::{
     limits,
@@ -18,10 +22,6 @@ use super::{
     unpacker::Unpacker,
     wire::{HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
     worker::{JobError, Worker},
-};
-use crate::{
-    base::files::name,
-    engine::api::{Transfer, TransferState},
 };
 
 /// Gives a receiver an offer, and the rest of the input as the contents. The first byte selects the protocol, whether the first
@@ -42,7 +42,9 @@ pub fn file(input: &[u8]) {
     let preface = if version == Version::Three { Preface::default().encode() } else { Vec::new() };
     let Ok(offer) = smol::future::block_on(Offer::read(&mut data)) else { return };
     assert!(
-        name::safe(&offer.name) == offer.name && !offer.name.starts_with('.') && !offer.name.contains('/')
+        file_name::safe(&offer.name) == offer.name
+            && !offer.name.starts_with('.')
+            && !offer.name.contains('/')
     );
     let again = smol::future::block_on(Offer::read(&mut &*offer.encode()));
     assert!(again.is_ok_and(|again| again.encode() == offer.encode()));

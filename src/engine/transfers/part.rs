@@ -24,6 +24,7 @@ use rustix::{
     io::Errno,
 };
 use warren_base::{hash::sha256, memory, store};
+use warren_model::{event::TransferState, file_name};
 
 use super::{
     placer::{self, Placer},
@@ -35,11 +36,11 @@ use crate::{
     base::files::{
         self, durable,
         exceptions::{Exceptions, Reason},
-        name, os_text,
+        os_text,
         packer::Mark,
         traits::Kind,
     },
-    engine::{api::TransferState, limits::FILE_NAME_TRIES},
+    engine::limits::FILE_NAME_TRIES,
 };
 
 /// Number of inodes that a transfer leaves free, or a tenth of all inodes if that is less. It is more than
@@ -254,7 +255,7 @@ impl PartialFile {
                     let name = from.file_name().unwrap_or_default().to_string_lossy();
                     // In a bundle, each name is preceded by a unique number and a space.
                     let (_number, name) = name.split_once(' ').unwrap_or_default();
-                    let name = name::safe(name);
+                    let name = file_name::safe(name);
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }
             }
@@ -311,7 +312,7 @@ fn rename(
 ) -> io::Result<()> {
     match rename_to(from, dir, name, is_folder, before_attempt) {
         Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_name_error) => {
-            rename_to(from, dir, &name::plain(name), is_folder, before_attempt)
+            rename_to(from, dir, &file_name::plain(name), is_folder, before_attempt)
         }
         result => result,
     }
@@ -326,9 +327,9 @@ fn rename_to(
     is_folder: bool,
     before_attempt: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
-    let parts = if is_folder { (name, "") } else { name::split(name) };
+    let parts = if is_folder { (name, "") } else { file_name::split(name) };
     for attempt in 1..=FILE_NAME_TRIES {
-        let text = name::numbered(dir, parts, attempt);
+        let text = file_name::numbered(dir, parts, attempt);
         let path = os_text::decode(&text);
         if fs::symlink_metadata(&path).is_ok() {
             continue;

@@ -21,10 +21,11 @@ use rustix::{
     io::Errno,
 };
 use warren_base::hash::sha256;
+use warren_model::file_name;
 
 use super::wire::{self, malformed};
 use crate::base::{
-    files::{archive::open_in, name, os_text, owner},
+    files::{archive::open_in, os_text, owner},
     limits,
 };
 
@@ -177,13 +178,13 @@ impl Placer {
         if self.is_bundled(depth)
             && let Some((number, rest)) = text.split_once(' ')
         {
-            let safe = name::safe(rest);
-            return [&safe, &name::plain(&safe)].map(|name| format!("{number} {name}").into());
+            let safe = file_name::safe(rest);
+            return [&safe, &file_name::plain(&safe)].map(|name| format!("{number} {name}").into());
         }
         let tag = wire::number(&sha256([&self.token.to_be_bytes(), name].concat())[..4]);
-        let safe = name::safe(text.trim_end_matches(['.', ' ']));
-        [&safe, &name::plain(&safe)].map(|name| {
-            let (stem, extension) = name::split(name);
+        let safe = file_name::safe(text.trim_end_matches(['.', ' ']));
+        [&safe, &file_name::plain(&safe)].map(|name| {
+            let (stem, extension) = file_name::split(name);
             format!("{stem}~{tag:08x}{extension}").into()
         })
     }

@@ -18,6 +18,7 @@ use warren_base::{
     faults::{self, FaultList, faults},
     store::{self, StateFile, Watch},
 };
+use warren_model::event::{Transfer, TransferState as State};
 
 use super::wire::OfferStatus;
 use crate::{
@@ -28,7 +29,7 @@ use crate::{
         },
         limits,
     },
-    engine::api::{Transfer, TransferState as State, obstacle},
+    engine::api::obstacle,
 };
 
 /// The cause of a transfer that the receiver does not allow. The service appends the remedy when it shows the
@@ -313,7 +314,7 @@ impl Record {
     /// Marks a folder as transferred, except for the entries that were left out or renamed. `exceptions`
     /// describes those.
     pub(super) fn set_partial(&mut self, exceptions: &str) {
-        self.set_state(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
+        self.set_state(State::Failed, &[Transfer::PARTIAL, exceptions].concat());
     }
 
     /// Whether the file or folder is on the receiver's disk, perhaps without some entries.

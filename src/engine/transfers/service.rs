@@ -25,12 +25,17 @@ use warren_base::{
     on_thread,
     rate_limit::{self, Bucket, Rate},
 };
-use warren_model::{features, grantee::Grantee};
+use warren_model::{
+    event::{self, Route, Transfer, TransferState as State},
+    features, file_name,
+    grantee::Grantee,
+};
 use warren_net::internal::{
     CircuitLimit,
     connections::table::ConnectionTable,
     protocols::{Protocol, StreamEvent, Streams},
 };
+use warren_rooms::{EventBus, Rooms};
 
 use self::{
     saved::PendingRecords,
@@ -45,19 +50,14 @@ use super::{
 };
 use crate::{
     base::{
-        files::{archive, name, os_text, traits::Kind},
+        files::{archive, os_text, traits::Kind},
         limits::{ERRAND_PATIENCE, FILE_PATH_BYTES, STORE_RETRY_MOST},
         logs,
     },
     engine::{
-        api::{
-            self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
-            obstacle, reply,
-            route::{Route, describe_throttling},
-        },
+        api::{Answer, FileCommand, Refusal, UploadDetails, obstacle, reply, route::describe_throttling},
         directory::Directory,
         limits::FILE_BYTES,
-        rooms::Rooms,
         settings::FileRule,
     },
 };
@@ -540,7 +540,7 @@ impl Transfers {
                 (peer, name, 0, path)
             }
         };
-        let name = name::safe(&name);
+        let name = file_name::safe(&name);
         let traits = details.traits;
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.resolve_and_address(&peer)?, false, offer, path);
@@ -645,7 +645,7 @@ impl Transfers {
                 );
             }
             let pace = Box::new(slot.pace(Instant::now()));
-            self.event_bus.emit(api::Event::Transfer { transfer, is_progress, pace });
+            self.event_bus.emit(event::Event::Transfer { transfer, is_progress, pace });
         }
     }
 }
@@ -655,7 +655,7 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
         let dir = os_text::shown(dir);
         let problem = format!("no files can be received in '{dir}': {e}");
         logs::warn!("{problem}");
-        event_bus.emit(api::Event::Problem(problem));
+        event_bus.emit(event::Event::Problem(problem));
     }
 }
 

@@ -27,12 +27,12 @@ use std::io;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
+use warren_model::file_name;
 
 use super::limits;
 use crate::base::{
     files::{
         exceptions::{Reason, printable},
-        name,
         packer::Mark,
         traits::FileMetadata,
     },
@@ -57,7 +57,7 @@ pub(crate) struct Offer {
     pub(super) is_withdrawn: bool,
     pub(super) token: u64,
     pub(super) size: u64,
-    /// The file's name, sanitised by [`name::safe`].
+    /// The file's name, sanitised by [`file_name::safe`].
     pub(super) name: String,
     pub(super) traits: FileMetadata,
 }
@@ -132,7 +132,7 @@ impl Offer {
         stream.read_exact(&mut rest).await?;
         let (name, traits) = rest.split_last_chunk().ok_or(io::ErrorKind::InvalidData)?;
         let traits = FileMetadata::decode(*traits).ok_or(io::ErrorKind::InvalidData)?;
-        let name = name::safe(&String::from_utf8_lossy(name));
+        let name = file_name::safe(&String::from_utf8_lossy(name));
         Ok(Offer {
             is_withdrawn: kind == 1,
             token: number(&head[1..9]),

@@ -25,6 +25,7 @@ use warren_base::{
     store::Watch,
     timeout::timeout,
 };
+use warren_model::event::{Transfer, TransferState as State};
 
 use super::{
     inboxes::Inboxes,
@@ -41,7 +42,7 @@ use crate::{
         packer::Packer,
         traits::{FileMetadata, Kind},
     },
-    engine::api::{Transfer, TransferState as State, obstacle},
+    engine::api::obstacle,
 };
 
 pub(super) enum Job {

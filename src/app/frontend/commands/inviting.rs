@@ -1,7 +1,9 @@
 //! Parses the commands that create invitations to a room, and defines the commands that revoke one.
 
 use warren_model::{
-    Invitation, Role, features,
+    Invitation, Role,
+    event::if_private,
+    features,
     invitation::terms::{InvitationId, Terms},
 };
 use warren_private::invitation_id;
@@ -16,10 +18,7 @@ use crate::{
         cli::{Group, Spec, Times},
         frontend::json::{BadLine, Fields, Reading, quote},
     },
-    engine::api::{
-        Command,
-        roster::{RosterCommand, if_private},
-    },
+    engine::api::{Command, roster::RosterCommand},
 };
 
 pub(super) const ONCE_OPTION: Spec = switch("once", "").json_field("once").in_chat();

@@ -1,6 +1,7 @@
 //! Defines the commands that manage leaves, and formats their answers.
 
 use tinyjson::JsonValue;
+use warren_model::event::if_private;
 
 use super::{
     roster::{change_of_leaves, entry, in_room},
@@ -15,10 +16,7 @@ use crate::{
             json::{self, BadLine, Fields, Reading},
         },
     },
-    engine::api::{
-        Command,
-        roster::{RosterCommand, if_private},
-    },
+    engine::api::{Command, roster::RosterCommand},
 };
 
 pub(super) const KEEP_INVITATION: Spec =

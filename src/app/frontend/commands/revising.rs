@@ -7,6 +7,7 @@ use warren_model::{
     MessageRef,
     features::{self, HISTORY},
 };
+use warren_rooms::{MessageSelector, ReviseAction, ReviseRequest, SendMode, parse_id};
 
 use super::{
     row::{Row, command, operand, option, variant_of},
@@ -21,10 +22,7 @@ use crate::{
             text::one_line,
         },
     },
-    engine::api::{
-        Command, SendMode,
-        revising::{MessageSelector, ReviseAction, ReviseRequest, parse_id},
-    },
+    engine::api::Command,
 };
 
 const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
@@ -116,12 +114,9 @@ fn revise_command(
     selector: MessageSelector,
     action: ReviseAction,
 ) -> Result<Command, BadLine> {
-    Ok(fields.mode()?.apply(Command::Revise(Box::new(ReviseRequest {
-        room: fields.room()?,
-        selector,
-        action,
-        found: None,
-    }))))
+    let mode = fields.mode()?;
+    let request = ReviseRequest { room: fields.room()?, selector, action, found: None };
+    Ok(Command::Revise(Box::new(request)).in_mode(mode))
 }
 
 /// Reads which message is meant from the field `messageId`, or else from `match`.

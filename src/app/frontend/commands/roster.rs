@@ -2,10 +2,13 @@
 
 use tinyjson::JsonValue;
 use warren_model::{
-    PeerName, features, label,
+    PeerName,
+    event::if_private,
+    features, label,
     recovery_code::{RecoveryCode, RecoveryCodeError},
     roster_name::RosterName,
 };
+use warren_rooms::CodeRequest;
 
 use super::{
     row::{Row, command, operand, option, switch},
@@ -22,7 +25,7 @@ use crate::{
     },
     engine::api::{
         Command,
-        roster::{CodeRequest, Recovery, RemoveOptions, RosterCommand, if_private},
+        roster::{Recovery, RemoveOptions, RosterCommand},
     },
 };
 

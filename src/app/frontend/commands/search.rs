@@ -1,6 +1,7 @@
 //! Defines the commands `search` and `export`. Both read the history of a room.
 
 use warren_model::{features, words::Words};
+use warren_rooms::{Bookmark, Search, limits::HISTORY_SHOWN};
 
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
@@ -11,10 +12,7 @@ use crate::{
             json::{BadLine, Fields, Reading, quote},
         },
     },
-    engine::api::{
-        ClientTask, Command, limits,
-        search::{Bookmark, Search},
-    },
+    engine::api::{ClientTask, Command, limits},
 };
 
 const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");
@@ -71,7 +69,7 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
         None => Bookmark::before(before),
     };
     let limit = match fields.number("limit")? {
-        None => limits::HISTORY_SHOWN,
+        None => HISTORY_SHOWN,
         Some(0) => return Err(bad("a search for '0' messages finds nothing; ask for 1 or more".into())),
         Some(limit) => limit.min(limits::HISTORY_SHOWN_MOST as u64) as usize,
     };

@@ -7,6 +7,7 @@ use warren_model::{
     Content, Role,
     features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
 };
+use warren_rooms::{Earlier, limits::HISTORY_SHOWN};
 
 use super::{
     inviting, leaves, revising, roster,
@@ -23,7 +24,7 @@ use crate::{
             text::messages_only_here,
         },
     },
-    engine::api::{ClientTask, Command, Earlier, FileCommand, MailCommand, UploadDetails, Visit, limits},
+    engine::api::{ClientTask, Command, FileCommand, MailCommand, UploadDetails, Visit, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").json_field("nick");
@@ -37,7 +38,8 @@ const TRANSFER: Spec = operand("number", "").json_number_field("transfer");
 
 /// Sends a message to a room. A line that is typed in a chat without a slash is this command, too.
 pub(super) const SEND: Row = command("send", |f| {
-    Ok(revising::send_mode(f)?.apply(Command::Send { room: f.room()?, content: f.content()? }))
+    let mode = revising::send_mode(f)?;
+    Ok(Command::Send { room: f.room()?, content: f.content()? }.in_mode(mode))
 })
 .takes(&[ROOM_OPTION, TEXT])
 .shell(
@@ -239,7 +241,7 @@ pub(super) static TABLE: &[Row] = &[
         let mut mode = f.mode()?;
         mode.is_chained = f.flag("chained")?;
         mode.is_brief = f.flag("brief")?;
-        Ok(mode.apply(Command::SendMessages { room: f.room()?, messages: f.lines()? }))
+        Ok(Command::SendMessages { room: f.room()?, messages: f.lines()? }.in_mode(mode))
     })
     .needs(ROOMS),
     command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))).needs(ROOMS),
@@ -468,7 +470,7 @@ fn unshared_messages(view: &View<'_>) -> Vec<String> {
 /// Builds `history`, for a page of at most `max_messages`.
 fn history(fields: &Fields, max_messages: usize) -> Result<Command, BadLine> {
     let room = fields.room()?;
-    let limit = fields.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
+    let limit = fields.number("limit")?.unwrap_or(HISTORY_SHOWN as u64);
     let before = fields.number("before")?;
     let wanted = fields.earlier()?;
     // A retained message is the current value of its subject. A list of those is limited only by its size,

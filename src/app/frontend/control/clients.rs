@@ -18,6 +18,7 @@ use socket2::SockRef;
 use warren_base::{delay::Delay, mutex::Mutex};
 use warren_model::features;
 use warren_net::internal::transport::readiness::Polled;
+use warren_rooms::limits::CONTROL_EVENT_BYTES;
 use warren_tunnels::limits::TUNNEL_CHANNELS;
 
 use super::{
@@ -35,7 +36,7 @@ use crate::{
         terminal,
     },
     base::logs,
-    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
+    engine::api::Handle,
 };
 
 /// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each

@@ -12,12 +12,10 @@ use std::{
 };
 
 use warren_base::memory::{self, limits::LEAST_BYTES};
+use warren_rooms::limits::{CONTROL_EVENT_BYTES, MAX_CLIENTS};
 use warren_tunnels::ports;
 
-use crate::{
-    app::frontend::limits::CONTROL_CLIENTS,
-    engine::limits::{CONTROL_EVENT_BYTES, MAX_CLIENTS},
-};
+use crate::app::frontend::limits::CONTROL_CLIENTS;
 
 /// The memory that a further client may hold if it stalls, at least: a third each for its queue of events, its
 /// socket's buffer in the kernel, and the lines that it is reading and writing. A budget of 64 MB, which a

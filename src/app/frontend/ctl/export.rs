@@ -15,7 +15,7 @@ use std::{
 
 use tinyjson::JsonValue;
 use warren_base::base64;
-use warren_model::Room;
+use warren_model::{Room, file_name};
 
 use super::{
     CtlError,
@@ -30,7 +30,7 @@ use crate::{
         text::one_line,
     },
     base::{
-        files::{self, durable, name, os_text},
+        files::{self, durable, os_text},
         standard_streams::{print_error, waiting},
     },
     engine::{api::limits::HISTORY_SHOWN_MOST, blobs::limits::PAYLOAD_PATIENCE_MOST},
@@ -162,11 +162,11 @@ impl Export {
         }
         // Sanitise the ID along with the name, since with --peer both come from another machine.
         let id = message.text("messageId").get(..ID_DIGITS).unwrap_or_default();
-        let mut name = name::safe(&[id, "-", message.text("name")].concat());
+        let mut name = file_name::safe(&[id, "-", message.text("name")].concat());
         let folder = self.folder.join(ATTACHMENTS);
         // If the file system rejects the name, try a short ASCII form of it.
         let file = create(&folder.join(&name)).or_else(|_| {
-            name = name::plain(&name);
+            name = file_name::plain(&name);
             create(&folder.join(&name))
         });
         let path = folder.join(&name);

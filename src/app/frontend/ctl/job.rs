@@ -1,16 +1,15 @@
 //! A parsed command line of `warren ctl`. The module `orders` passes it to the command's implementation.
 
+use warren_rooms::RoomError;
+
 use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json, print_notes};
-use crate::{
-    app::{
-        cli::Values,
-        frontend::{
-            commands::{self, AnswerContext, Row, UserCommand},
-            json::{BadLine, Object},
-            text::one_line,
-        },
+use crate::app::{
+    cli::Values,
+    frontend::{
+        commands::{self, AnswerContext, Row, UserCommand},
+        json::{BadLine, Object},
+        text::one_line,
     },
-    engine::api::Refusal,
 };
 
 /// A command with its arguments, its target node and its output format.
@@ -53,7 +52,7 @@ impl Job<'_> {
         // The node refuses a command that has a private room's secret recovery code in the wrong place. That
         // is a usage error, although only the node can detect it.
         if let Err(CtlError::Refused(refusal)) = &answer
-            && refusal.why == Refusal::RecoveryCode.to_string()
+            && refusal.why == RoomError::RecoveryCode.to_string()
         {
             return Err(CtlError::Usage(refusal.why.clone()));
         }

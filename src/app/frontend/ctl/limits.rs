@@ -5,9 +5,8 @@
 use std::time::Duration;
 
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
+use warren_rooms::limits::{DELIVERY, SEND_MESSAGES_TIME};
 use warren_tunnels::limits::TUNNEL_SEEK_TIMEOUT;
-
-use crate::engine::{api::limits::SEND_MESSAGES_TIME, limits::DELIVERY};
 
 /// How long a client waits for the node's answer. It exceeds [`PUBLISH_PATIENCE`], the time for which the
 /// node may hold up a publisher while the queues to its peers are full.

@@ -4,11 +4,12 @@
 //! module asks for the earlier pages, and joins all of them into one answer.
 
 use tinyjson::JsonValue;
+use warren_rooms::limits::HISTORY_SHOWN;
 
 use super::{CtlError, client::ReceivedLine};
 use crate::{
     app::frontend::json::{self, Object, Reading},
-    engine::api::limits::{HISTORY_SHOWN, HISTORY_SHOWN_MOST},
+    engine::api::limits::HISTORY_SHOWN_MOST,
 };
 
 /// A function that sends a command to the node, and returns the answer.

@@ -19,6 +19,7 @@ use tinyjson::JsonValue;
 use warren_base::text_input;
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{Content, Data, Invitation, Room, Subject, limits, scan, series, spelling};
+use warren_rooms::limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST};
 
 use super::{
     CtlError, InputLines, address,
@@ -41,12 +42,7 @@ use crate::{
         standard_streams::{print_error, waiting, write},
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
-    engine::{
-        api::Refusal,
-        blobs::limits::PAYLOAD_PATIENCE_MOST,
-        limits::LARGE_BYTES,
-        rooms::limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST},
-    },
+    engine::{api::Refusal, blobs::limits::PAYLOAD_PATIENCE_MOST, limits::LARGE_BYTES},
 };
 
 /// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for

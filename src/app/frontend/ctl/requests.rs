@@ -28,6 +28,7 @@ use rustix::{
 use smol::future::{block_on, or};
 use warren_base::on_thread;
 use warren_model::grantee::Grantee;
+use warren_rooms::limits::DELIVERY_LOOK;
 use warren_tunnels::{Service, limits::TUNNEL_CHANNELS};
 
 use super::{
@@ -46,7 +47,7 @@ use crate::{
         },
     },
     base::{signals::Signals, spawn::Spawn, standard_streams::print_error},
-    engine::{limits::DELIVERY_LOOK, requests},
+    engine::requests,
 };
 
 /// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a

@@ -18,6 +18,7 @@ use std::{
 use libp2p::Multiaddr;
 use warren_base::{spelling, store, text_input};
 use warren_model::{Invitation, Room};
+use warren_rooms::{NameNotes, RoomError};
 
 use super::{
     CtlError,
@@ -36,10 +37,9 @@ use crate::{
     base::files::{expanded, os_text},
     engine::{
         api::Refusal,
-        rooms::{known_names, noted_names},
         settings::{
             self,
-            name_notes::{NameNotes, SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+            name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS, notes_dir},
         },
     },
 };
@@ -283,7 +283,7 @@ impl Findings<'_> {
         }
         // Ignore errors so far: a temporary node reads the user's keys itself, and can judge damage better.
         self.read_failure = None;
-        for note in NameNotes::dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
+        for note in notes_dir().into_iter().flat_map(fs::read_dir).flatten().flatten() {
             // A file with an extension is a mark or an unfinished write, and a broken link has expired.
             if note.path().extension().is_none() && note.path().exists() {
                 self.read_names(&note.path());
@@ -318,11 +318,13 @@ impl Findings<'_> {
 
     /// Searches a list of room names, and returns whether it has the room, be it as private or as public.
     fn read_names(&mut self, path: &Path) -> bool {
-        if store::exists(&known_names::restore_mark(path)) {
-            self.doubt = Some(Refusal::Withheld { room: self.room.clone(), blank_file: None });
+        if store::exists(&warren_rooms::known_names::restore_mark(path)) {
+            self.doubt =
+                Some(Refusal::from(RoomError::Withheld { room: self.room.clone(), blank_file: None }));
         }
-        let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
-        if let Ok((names, _)) = noted_names::read(path) {
+        let found =
+            warren_rooms::noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
+        if let Ok((names, _)) = warren_rooms::noted_names::read(path) {
             self.names.extend(names);
         }
         match found {
@@ -381,7 +383,7 @@ impl Findings<'_> {
     fn read_invitations(&mut self, path: &Path) -> String {
         if is_blank(path) {
             let blank_file = Some(path.display().to_string());
-            self.doubt = Some(Refusal::Withheld { room: self.room.clone(), blank_file });
+            self.doubt = Some(Refusal::from(RoomError::Withheld { room: self.room.clone(), blank_file }));
         }
         let text = read(path);
         for room in text_input::entries(&text).filter_map(|(_, line)| Invitation::private_room(line)) {
@@ -404,7 +406,7 @@ impl Findings<'_> {
     fn check_public(&self) -> Result<(), Refusal> {
         match &self.doubt {
             Some(refusal) if !self.is_recorded => Err(refusal.clone()),
-            _ => known_names::refuse_new_public(self.room, &self.names),
+            _ => Ok(warren_rooms::known_names::refuse_new_public(self.room, &self.names)?),
         }
     }
 

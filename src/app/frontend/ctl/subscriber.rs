@@ -13,6 +13,7 @@ use warren_model::{
     cursor::saved::{ReadValue, ReadValues, SavedCursor},
     spelling,
 };
+use warren_rooms::Start;
 
 use super::{
     CtlError,
@@ -36,7 +37,6 @@ use crate::{
         signals::{Signals, is_ignored},
         standard_streams::{Waiting, print_error, waiting, write},
     },
-    engine::api::Start,
 };
 
 /// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).

@@ -19,7 +19,7 @@ use std::{
 use rustix::event::{PollFd, PollFlags, Timespec};
 use tinyjson::JsonValue;
 use warren_base::base64;
-use warren_model::PeerName;
+use warren_model::{PeerName, limits::FILE_NAME_BYTES};
 
 use super::{
     CtlError,
@@ -44,7 +44,6 @@ use crate::{
             packer::Packer,
             traits::{FileMetadata, Kind},
         },
-        limits::FILE_NAME_BYTES,
         standard_streams::print_error,
     },
     engine::{

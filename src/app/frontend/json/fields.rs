@@ -12,6 +12,7 @@ use warren_model::{
     Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Port, Role, Room, Subject,
     cursor::Cursor, features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
 };
+use warren_rooms::{Earlier, Paging, SendMode, Start, SubjectFilter, limits::BATCH_MESSAGES};
 use warren_tunnels::Service;
 
 use super::{
@@ -21,11 +22,7 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::files,
-    engine::{
-        api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
-        rooms::limits::BATCH_MESSAGES,
-        settings::AddressError,
-    },
+    engine::{api::Command, settings::AddressError},
 };
 
 /// The fields of a command.

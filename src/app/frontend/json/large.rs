@@ -3,9 +3,9 @@
 
 use warren_base::base64;
 use warren_model::{Data, Message, large::Large};
+use warren_rooms::Search;
 
 use super::{Object, message};
-use crate::engine::api::search::Search;
 
 /// Returns the name of the event for a message that is not chat.
 pub(super) fn event_name(message: &Message) -> &'static str {

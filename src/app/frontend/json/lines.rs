@@ -7,11 +7,10 @@ use std::{cell::RefCell, fmt::Write};
 
 use libp2p::PeerId;
 use warren_model::{
-    Content, DELETION_TEXT, Data, Links, Message, MessageId, MessageRef, cursor::Step, features,
+    Content, DELETION_TEXT, Data, Links, Message, MessageId, MessageRef, cursor::Step, event::Event, features,
 };
 
 use super::{Object, content, hex, large, nicknamed};
-use crate::engine::api::Event;
 
 /// Returns the messages of an event. Most kinds of events have none.
 pub(in crate::app::frontend) fn messages_of(event: &Event) -> &[Message] {

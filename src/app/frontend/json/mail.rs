@@ -1,7 +1,8 @@
 //! Encodes direct messages and their events as JSON.
 
+use warren_model::event::{Direct, MailEvent};
+
 use super::{Object, hex, nicknamed};
-use crate::engine::api::{Direct, MailEvent};
 
 pub(super) fn event(event: &MailEvent) -> String {
     match event {

@@ -1,15 +1,19 @@
 //! Encodes the roster of a private room as JSON: its devices, which include leaves, and its open invitations.
 
 use libp2p::PeerId;
-use warren_model::{Role, features, label, roster_name::RosterName};
+use warren_model::{
+    Role,
+    event::{IfPrivate, OwnersChanged},
+    features, label,
+    roster_name::RosterName,
+};
 use warren_private::{Device, OpenInvitation};
 
 use super::{Object, hex, value::string};
 use crate::{
     app::frontend::notes,
     engine::api::roster::{
-        IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, OwnersChanged, Removal,
-        RosterAnswer, RosterChange,
+        IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, Removal, RosterAnswer, RosterChange,
     },
 };
 

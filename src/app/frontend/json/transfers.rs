@@ -1,12 +1,15 @@
 //! The JSON of file transfers: reads the details of an upload from a command, and encodes the state of
 //! transfers.
 
-use warren_model::features;
+use warren_model::{
+    event::{Pace, Transfer},
+    features,
+};
 
 use super::{BadLine, Fields, direction, nicknamed, object::Object, route};
 use crate::{
     base::files::traits::{FileMetadata, Kind},
-    engine::api::{Pace, Transfer, UploadDetails},
+    engine::api::UploadDetails,
 };
 
 impl Fields {

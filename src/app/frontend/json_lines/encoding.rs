@@ -9,12 +9,13 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use warren_model::features;
+use warren_model::{event::Event, features};
+use warren_rooms::Item;
 
 use super::push_line;
 use crate::{
     app::frontend::{json, privacy},
-    engine::api::{Event, Handle, Item},
+    engine::api::Handle,
 };
 
 /// Maximum size of the cached texts. It exceeds a socket's buffer, which limits how far one client gets ahead

@@ -14,6 +14,7 @@ use futures::{FutureExt, future::BoxFuture};
 use smol::future;
 use warren_base::base64;
 use warren_model::features;
+use warren_rooms::{RoomError, SendMode};
 
 use super::{LineSource, QueuedAnswer, Step};
 use crate::{
@@ -23,8 +24,7 @@ use crate::{
         stdio::Line,
     },
     engine::api::{
-        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, SendMode, Upload,
-        limits::PART_BYTES,
+        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, Upload, limits::PART_BYTES,
     },
 };
 
@@ -99,7 +99,7 @@ impl<'a> Parts<'a> {
             }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file, is_original };
                 let command =
-                    SendMode { is_queued, is_impatient, reply, ..SendMode::default() }.apply(command);
+                    command.in_mode(SendMode { is_queued, is_impatient, reply, ..SendMode::default() });
                 Step::Submit(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),
@@ -148,7 +148,7 @@ impl<'a> Parts<'a> {
             self.upload = None;
         }
         let why = "no value lacks so many bytes; begin with 'send_large' and its whole 'size'";
-        let upload = self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?;
+        let upload = self.upload.as_mut().ok_or_else(|| RoomError::Publish(why.into()))?;
         upload.data.bytes.extend_from_slice(bytes);
         Ok(Answer::Done)
     }
@@ -188,12 +188,13 @@ fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> S
 #[cfg(test)]
 mod tests {
     use async_channel::Receiver;
-    use warren_model::large::Large;
+    use warren_model::{event::Event, large::Large};
+    use warren_rooms::EventBus;
 
     use super::*;
     use crate::{
         app::frontend::json_lines::{Carrier, Sink, run},
-        engine::api::{Event, EventBus, PayloadCommand, Queued, internal::InternalRequest},
+        engine::api::{PayloadCommand, Queued, internal::InternalRequest},
     };
 
     struct Input(Receiver<String>);

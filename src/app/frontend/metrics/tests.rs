@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use warren_model::{
     limits,
-    metrics::{Histogram, RoomCounts},
+    metrics::{Histogram, RoomCounts, Stats},
 };
 use warren_net::internal::{
     named_hosts::{Health, HostError, HostKind},
@@ -12,7 +12,7 @@ use warren_net::internal::{
 };
 
 use super::*;
-use crate::engine::api::{RoomSnapshot, Stats};
+use crate::engine::api::RoomSnapshot;
 
 /// Samples by name and labels.
 type Samples = BTreeMap<(String, Vec<(String, String)>), f64>;

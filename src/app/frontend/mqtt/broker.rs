@@ -26,9 +26,11 @@ use libp2p::PeerId;
 pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
 use warren_model::{
     Data, Message,
+    event::{Audience, WholeEnvelope},
     leaf::{self, LeafRoom},
     series::{Position, Value},
 };
+use warren_rooms::limits::MQTT_STALE_AGE;
 
 use self::{
     catching_up::LogReading, commits::Commits, publishing::Uploads, system::SystemTopics,
@@ -52,11 +54,7 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::logs,
-    engine::{
-        api::{Audience, WholeEnvelope},
-        limits::PAYLOAD_PIECE_BYTES,
-        settings::MqttUser,
-    },
+    engine::{limits::PAYLOAD_PIECE_BYTES, settings::MqttUser},
 };
 
 /// The rank that the room gives a message which was not published as retained. It is the highest rank, so
@@ -701,7 +699,7 @@ impl Broker {
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
-            let is_old = age >= limits::MQTT_STALE_AGE || is_old_command;
+            let is_old = age >= MQTT_STALE_AGE || is_old_command;
             if value.qos == 0 && !data.is_retained && is_old {
                 // A missed message does not count as lost: MQTT does not promise to keep messages with QoS 0
                 // for a subscriber that is away.

@@ -16,8 +16,10 @@ use warren_base::faults::{FaultList, Kind, faults};
 use warren_model::{
     Content, Room, Timestamp,
     cursor::{Cursor, Step},
+    event::Event,
 };
 use warren_private::PrivateError;
+use warren_rooms::{EventReader, Item, LogPage, RoomError, SendMode, Start};
 
 use super::{
     Uptime,
@@ -28,7 +30,7 @@ use crate::{
     app::frontend::limits,
     base::logs,
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, SendMode, Start, log_page::LogPage},
+    engine::api::{Answer, Handle, Refusal},
 };
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
@@ -371,7 +373,7 @@ impl RoomLink {
             Ok(None) => self.phase = Phase::Follow,
             Err(refusal) => {
                 let advice = match refusal {
-                    Refusal::Private(PrivateError::NotPrivate(_)) => {
+                    Refusal::Room(RoomError::Private(PrivateError::NotPrivate(_))) => {
                         "; make it one with 'warren invite --private', or give --mqtt-public"
                     }
                     _ => "",

@@ -12,6 +12,7 @@ use std::{
 use futures::FutureExt;
 use tinyjson::JsonValue;
 use warren_base::{flat::FlatMap, mutex::Mutex};
+use warren_rooms::Announced;
 use warren_tunnels::Service;
 
 use super::{Device, Failed, Requests, SMALL_BYTES};
@@ -23,7 +24,7 @@ use crate::{
     engine::{
         api::{
             Handle, Refusal,
-            boards::{Announced, BoardEvent, Candidate, Presence},
+            boards::{BoardEvent, Candidate, Presence},
         },
         requests::{KeptStreams, Mode, Order, PAUSES, Request, RequestError, RequestStream},
     },

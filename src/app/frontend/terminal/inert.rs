@@ -5,11 +5,12 @@ use std::{io, os::unix::net::UnixStream, path::PathBuf};
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
+use warren_rooms::EventReader;
 
 use super::{ScreenUpdate, Style};
 use crate::{
     app::frontend::stdio::{Lines, Output},
-    engine::api::{EventReader, Handle},
+    engine::api::Handle,
 };
 
 /// This build saves no typed lines, so it leaves their file where it is.

@@ -26,6 +26,9 @@ pub(crate) use self::{
     history::{forget_withdrawn, history_file},
     host::serve_attached,
 };
+use warren_model::event::Event;
+use warren_rooms::{EventReader, Item};
+
 use self::{
     screen::{Screen, Typed},
     terminal::Terminal,
@@ -38,7 +41,7 @@ use crate::{
         stdio::{Lines, Output},
     },
     base::logs,
-    engine::api::{Command, Event, EventReader, Handle, Item, MailCommand},
+    engine::api::{Command, Handle, MailCommand},
 };
 
 pub(super) struct Interactive<'a> {

@@ -7,10 +7,11 @@ use std::time::Instant;
 use warren_model::{
     Collector, Content, Invitation, InvitationError, Room, features, is_filler, recovery_code::RecoveryCode,
 };
+use warren_rooms::RoomError;
 
 use crate::{
     app::frontend::commands::{UserCommand, chat},
-    engine::api::{Command, Refusal},
+    engine::api::Command,
 };
 
 /// A parsed line.
@@ -74,7 +75,7 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
         }
     };
     if features::PRIVATE.is_built && has_recovery_code() {
-        return ParsedLine::Bad(Refusal::RecoveryCode.to_string());
+        return ParsedLine::Bad(RoomError::RecoveryCode.to_string());
     }
     let send = |text: &str| {
         ParsedLine::UserCommand(UserCommand::of(Command::Send {

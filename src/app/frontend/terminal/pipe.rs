@@ -5,13 +5,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use warren_model::{Content, Invitation, Room, is_filler};
+use warren_model::{Content, Invitation, Room, is_filler, is_lobby};
 
 use super::parse::ParsedLine;
 use crate::{
     app::frontend::commands::{UserCommand, chat},
     base::standard_streams::print_error,
-    engine::{api::Command, settings::is_lobby},
+    engine::api::Command,
 };
 
 const NOT_FOR_THE_ROOM: &str = "not sent: this line seems not to be meant for the room; --piped-commands obeys it, 'warren pub' sends it as text";

@@ -4,7 +4,12 @@
 use std::sync::atomic::Ordering;
 
 use libp2p::PeerId;
-use warren_model::{Message, Nick, features, label::short};
+use warren_model::{
+    Message, Nick,
+    event::{Event, MailEvent, Transfer, TransferState},
+    features,
+    label::short,
+};
 
 use super::Style;
 use crate::{
@@ -13,7 +18,7 @@ use crate::{
         display, json, limits,
         text::{self, printable},
     },
-    engine::api::{Answer, Event, MailEvent, Transfer, TransferState, limits::HISTORY_SHOWN_MOST},
+    engine::api::{Answer, limits::HISTORY_SHOWN_MOST},
 };
 
 /// Formats an event. Returns `None` if the event is not shown.
@@ -98,7 +103,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
 }
 
 /// Formats the result of a pairing.
-fn format_pairing(outcome: &crate::engine::api::PairOutcome) -> String {
+fn format_pairing(outcome: &warren_model::event::PairOutcome) -> String {
     let lines: Vec<String> = outcome.message.split('\n').map(text::one_line).collect();
     let hint = outcome.room.as_ref().map(|room| format!("\n  to type there: /join {room}"));
     let mark = if outcome.contact.is_some() { '*' } else { '!' };
@@ -223,9 +228,10 @@ fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
 #[cfg(test)]
 mod tests {
     use warren_model::{Content, Message};
+    use warren_rooms::EventBus;
 
     use super::*;
-    use crate::engine::api::{EventBus, Handle};
+    use crate::engine::api::Handle;
 
     #[test]
     #[cfg(all(feature = "history", feature = "private"))]

@@ -10,11 +10,12 @@ use async_channel::Receiver;
 use warren_base::delay::Delay;
 use warren_model::{Content, Room};
 use warren_private::PrivateError;
+use warren_rooms::{RoomError, SendMode};
 
 use super::{ScreenUpdate, advice, input::Input, pipe::Pipe};
 use crate::{
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
-    engine::api::{Answer, Command, Handle, Refusal, SendMode, limits::SENDS},
+    engine::api::{Answer, Command, Handle, Refusal, limits::SENDS},
 };
 
 /// The messages that the node has not answered yet.
@@ -54,7 +55,7 @@ impl Sends {
         let mode = SendMode { is_chained: input.pipe().is_some(), ..SendMode::default() };
         let result = match input.pipe() {
             Some(pipe) if !self.is_flowing => self.send_alone(&line, pipe, node).await,
-            _ => match node.enqueue(input.with_send_mode(mode.apply(line.command()))).await {
+            _ => match node.enqueue(input.with_send_mode(line.command().in_mode(mode))).await {
                 Ok(answer) => return self.pending.push((line, answer)),
                 Err(_) => Err(Refusal::Stopping),
             },
@@ -134,7 +135,7 @@ impl Sends {
 }
 
 fn lacks_member(result: &Result<Answer, Refusal>) -> bool {
-    matches!(result, Err(Refusal::NoPeers(_) | Refusal::Private(PrivateError::Closed(_))))
+    matches!(result, Err(Refusal::Room(RoomError::NoPeers(_) | RoomError::Private(PrivateError::Closed(_)))))
 }
 
 /// Records that the node has refused a line, and returns the text to show.
@@ -143,7 +144,7 @@ async fn report(line_number: usize, refusal: &Refusal, input: &Input, node: &Han
     if let Refusal::NotStored(_) = refusal {
         text += "; the message was sent, so do not send it again";
     }
-    if let Refusal::NoPeers(_) = refusal
+    if let Refusal::Room(RoomError::NoPeers(_)) = refusal
         && let Some(advice) = advice(node).await
     {
         text += &format!("\n* {advice}");

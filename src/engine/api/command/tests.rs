@@ -1,5 +1,7 @@
+use warren_rooms::EventBus;
+
 use super::*;
-use crate::engine::api::{EventBus, Handle, Queued};
+use crate::engine::api::{Handle, Queued};
 
 #[test]
 #[cfg(feature = "pairing")]

@@ -14,7 +14,10 @@ use std::{
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream};
 use warren_base::{rate_limit::Rate, timeout::timeout};
-use warren_model::envelope::Envelope;
+use warren_model::{
+    envelope::Envelope,
+    event::{MailEvent, MailState},
+};
 use warren_net::internal::{
     protocols::{Caller, frame},
     shares::Origin,
@@ -25,7 +28,6 @@ use super::{Effect, Exchange, Mail, Outcome, admit};
 use crate::{
     base::logs,
     engine::{
-        api::{MailEvent, MailState},
         direct::{
             limits,
             store::StoredMessage,

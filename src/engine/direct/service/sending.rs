@@ -9,7 +9,7 @@ use std::{io, time::Instant};
 use futures::AsyncReadExt;
 use libp2p::{Multiaddr, PeerId};
 use warren_base::{rate_limit::Rate, timeout::io_timeout};
-use warren_model::MessageId;
+use warren_model::{MessageId, event::MailState};
 use warren_net::internal::{
     connections::address_book::Source,
     protocols::{Lease, frame},
@@ -18,7 +18,6 @@ use warren_peers::Connections;
 
 use super::{Mail, Outcome, admit};
 use crate::engine::{
-    api::MailState,
     direct::{
         limits,
         route::MailRoute,

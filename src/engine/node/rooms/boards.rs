@@ -7,6 +7,7 @@ use libp2p::PeerId;
 use warren_base::flat::FlatMap;
 use warren_model::{PeerName, Role, Room, features, grantee::Grantee, label};
 use warren_private::PrivateError;
+use warren_rooms::{Announced, RoomError, limits::PRESENCE_INTERVAL};
 use warren_tunnels::Tunnels;
 
 use super::{
@@ -16,14 +17,13 @@ use super::{
 use crate::engine::{
     api::{
         Answer, Command, Refusal,
-        boards::{Announced, BoardCommand, Candidate, Candidates, Exclusion, HoldStatus, Presence, Scope},
+        boards::{BoardCommand, Candidate, Candidates, Exclusion, HoldStatus, Presence, Scope},
         devices::{DeviceRole, DeviceStatus},
         internal::BoardRequest,
         reply_when_stored,
     },
     boards::Boards,
     node::{client::Client, parts::Parts},
-    rooms::limits::PRESENCE_INTERVAL,
     settings::Config,
 };
 
@@ -183,7 +183,7 @@ impl RoomServices {
             Some(room) if membership.room_names().contains(room) => {
                 Err(PrivateError::NotPrivate(room.clone()).into())
             }
-            Some(room) => Err(Refusal::NotInRoom(room.clone())),
+            Some(room) => Err(RoomError::NotInRoom(room.clone()).into()),
             None if rooms.len() == 1 || !fleet.is_empty() || scope.device.is_some() => Ok(rooms),
             None if rooms.is_empty() => Err(Refusal::Tunnel(
                 "this node is in no private room and has no --fleet, so it knows no devices to choose from"

@@ -4,20 +4,21 @@ use std::time::Instant;
 
 use warren_base::accounts::Account;
 use warren_model::{Content, Room, features};
+use warren_rooms::{
+    Earlier, Intent, Paging, ReviseRequest, RoomError, SendMode, Start, SubjectFilter, limits,
+};
 
 use super::{RoomServices, mesh, payloads::Publication};
 use crate::engine::{
     api::{
-        Answer, AnswerSender, Earlier, FileCommand, MailCommand, Paging, PayloadCommand, Refusal, SendMode,
-        Start, Visit, filter::SubjectFilter, internal::InternalRequest, revising::ReviseRequest,
-        transfers::UploadDetails,
+        Answer, AnswerSender, FileCommand, MailCommand, PayloadCommand, Refusal, Visit,
+        internal::InternalRequest, transfers::UploadDetails,
     },
     directory::Directory,
     node::{
         client::{Client, require},
         parts::Parts,
     },
-    rooms::{Intent, limits},
 };
 
 impl RoomServices {
@@ -30,7 +31,7 @@ impl RoomServices {
         node: &mut Parts<'_>,
     ) {
         // Each message has its own answer channel, so the batch as a whole gets none.
-        let mut messages = vec![(content, Some(client.channel()))];
+        let mut messages = vec![(content, Some(client.channel().into()))];
         while messages.len() < limits::BATCH_MESSAGES
             && let Some(message) = node.api.inbox.requests.next_message(&room, client.mode)
         {
@@ -50,7 +51,7 @@ impl RoomServices {
         node: &mut Parts<'_>,
     ) {
         let messages = messages.into_iter().map(|message| (message, None)).collect();
-        let answer = (client.number, Some(client.channel()));
+        let answer = (client.number, Some(client.channel().into()));
         self.in_rooms(node, |rooms, cx| rooms.send_messages(room, messages, client.mode, answer, cx));
     }
 
@@ -61,18 +62,18 @@ impl RoomServices {
         node: &mut Parts<'_>,
     ) -> Result<(), Refusal> {
         require(features::HISTORY)?;
-        let answer = (client.number, client.channel());
+        let answer = (client.number, client.channel().into());
         self.in_rooms(node, |rooms, cx| rooms.revise(revision, client.mode, answer, cx));
         Ok(())
     }
 
     pub(crate) fn send_typing(&mut self, room: Room, node: &mut Parts<'_>) -> Result<Answer, Refusal> {
         require(features::MAIL)?;
-        self.in_rooms(node, |rooms, cx| rooms.send_typing(room, cx))
+        Ok(self.in_rooms(node, |rooms, cx| rooms.send_typing(room, cx))?.into())
     }
 
     pub(crate) fn list_outbox(&self) -> Result<Answer, Refusal> {
-        require(features::OUTBOX).map(|()| self.rooms.list_outbox())
+        require(features::OUTBOX).map(|()| self.rooms.list_outbox().into())
     }
 
     pub(crate) fn unsend(
@@ -81,7 +82,7 @@ impl RoomServices {
         id: Option<u64>,
         client: &Client,
     ) -> Result<(), Refusal> {
-        require(features::OUTBOX).map(|()| self.rooms.unsend(room, id, client.channel()))
+        require(features::OUTBOX).map(|()| self.rooms.unsend(room, id, client.channel().into()))
     }
 
     pub(crate) fn list_history(
@@ -92,7 +93,7 @@ impl RoomServices {
         wanted: (&Earlier, Paging),
         client: &Client,
     ) {
-        self.rooms.list_history(room, before, limit, wanted, client.channel());
+        self.rooms.list_history(room, before, limit, wanted, client.channel().into());
     }
 
     pub(crate) fn follow(
@@ -103,14 +104,14 @@ impl RoomServices {
         filter: Option<SubjectFilter>,
         client: &Client,
     ) -> Result<Answer, Refusal> {
-        self.rooms.follow(room, start, wants_retained, filter, client.number)
+        Ok(self.rooms.follow(room, start, wants_retained, filter, client.number)?.into())
     }
 
     /// Checks that the node still has all messages that the client has queued, and their large payloads.
     pub(crate) fn confirm_queued(&mut self, room: &Room, client: &Client) -> Result<(), Refusal> {
         require(features::CONTROL)?;
         let has_payload = |id| self.large_values.has(room, id);
-        self.rooms.check_queued_messages_kept(room, client.number, &has_payload, client.channel());
+        self.rooms.check_queued_messages_kept(room, client.number, &has_payload, client.channel().into());
         Ok(())
     }
 
@@ -135,7 +136,7 @@ impl RoomServices {
     ) -> Result<Answer, Refusal> {
         let room = visit.room;
         if visit.is_private_only && !self.rooms.membership().is_private(&room) {
-            return Err(Refusal::NoPublicRooms(room));
+            return Err(RoomError::NoPublicRooms(room).into());
         }
         let intent = if visit.is_public { Intent::Chosen } else { Intent::Implied };
         self.rooms.membership().check_entry(&room, intent)?;
@@ -173,7 +174,7 @@ impl RoomServices {
         if let MailCommand::Send(_, text) = &command
             && self.rooms.refuses_direct(text)
         {
-            return Err(Refusal::RecoveryCode);
+            return Err(RoomError::RecoveryCode.into());
         }
         Account::Mail.switch();
         mail.on_command(command, client.channel(), &mut self.rooms, &self.leaves, &mut self.seen);
@@ -208,11 +209,11 @@ impl RoomServices {
                 self.on_payload_command(command, mode, client, answer, node)
             }
             InternalRequest::Scan(search, answer) if features::HISTORY.is_built => {
-                self.rooms.scan(search, answer)
+                self.rooms.scan(search, answer.into())
             }
             InternalRequest::CreatePrivate(room, answer) => self.join_or_create_private(room, answer, node),
             InternalRequest::CheckNamedRoom(room, responder) => {
-                responder.send(self.rooms.membership().check_entry(&room, Intent::Named))
+                responder.pass_on(self.rooms.membership().check_entry(&room, Intent::Named))
             }
             InternalRequest::HasPrivateRoom(room, responder) => {
                 responder.send(Ok(self.rooms.membership().knows_private_room(&room)))
@@ -225,13 +226,13 @@ impl RoomServices {
                 responder.send(Ok(self.mail.get_mut().and_then(|mail| mail.take_unread(&directory))));
             }
             InternalRequest::Retained(room, walk, responder) if features::MQTT.is_built => {
-                self.rooms.list_retained(room, walk.map(|walk| *walk), responder)
+                self.rooms.list_retained(room, walk.map(|walk| *walk), |result| responder.pass_on(result))
             }
             InternalRequest::Payloads(room, subjects, responder) if features::MQTT.is_built => {
-                self.rooms.payloads(&room, subjects, responder)
+                self.rooms.payloads(&room, subjects, |result| responder.pass_on(result))
             }
             InternalRequest::LogPage(room, request, responder) if features::MQTT.is_built => {
-                self.rooms.log_page(&room, *request, responder)
+                self.rooms.log_page(&room, *request, |result| responder.pass_on(result))
             }
             InternalRequest::Ready(responder) => {
                 let bootstraps = &node.connections.bootstraps;
@@ -259,7 +260,7 @@ impl RoomServices {
         Account::Payloads.switch();
         let publication = self.large_values.on_command(command, answer, &self.rooms, mesh(node.swarm));
         let Some(Publication { room, content, answer }) = publication else { return };
-        let messages = vec![(content, Some(answer))];
+        let messages = vec![(content, Some(answer.into()))];
         self.in_rooms(node, |rooms, cx| rooms.send_messages(Some(room), messages, mode, (client, None), cx));
     }
 }

@@ -3,13 +3,10 @@
 //! The node does the joining and leaving itself, in `membership.rs` and `reload.rs`.
 
 use warren_base::faults::{FaultList, Kind, faults};
-use warren_model::{Room, limits};
+use warren_model::{Room, is_lobby, limits};
+use warren_rooms::{Intent, RoomError, Rooms};
 
-use crate::engine::{
-    api::Refusal,
-    rooms::{Intent, Rooms},
-    settings::{Config, is_lobby},
-};
+use crate::engine::{api::Refusal, settings::Config};
 
 /// The rooms that a reload leaves and joins. Rooms that a frontend joined or left are not affected.
 pub(super) struct RoomChanges {
@@ -41,7 +38,7 @@ impl RoomChanges {
         let unchanged =
             membership.room_names().iter().filter(|room| !leave.contains(room) && !join.contains(room));
         if unchanged.count() + join.len() > limits::ROOMS {
-            return Err(Refusal::TooManyRooms);
+            return Err(RoomError::TooManyRooms.into());
         }
         Ok(RoomChanges { leave, join })
     }
@@ -128,7 +125,10 @@ mod tests {
     fn a_reload_into_too_many_rooms_is_refused() {
         let many =
             Config { rooms: (0..=limits::ROOMS).map(|n| room(&format!("r{n}"))).collect(), ..config() };
-        assert!(matches!(RoomChanges::between(&config(), &many, &rooms()), Err(Refusal::TooManyRooms)));
+        assert!(matches!(
+            RoomChanges::between(&config(), &many, &rooms()),
+            Err(Refusal::Room(RoomError::TooManyRooms))
+        ));
     }
 
     #[test]

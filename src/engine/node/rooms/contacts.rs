@@ -107,7 +107,8 @@ impl ContactHooks for RoomServices {
 
     fn set_contacts(&mut self, list: &ContactList, file_rules: &[FileRule]) {
         if features::PAIRING.is_built {
-            self.rooms.membership_mut().names_mut().set_contacts(&list.contacts);
+            let names = list.contacts.iter().map(|contact| (contact.peer, contact.name.clone()));
+            self.rooms.membership_mut().names_mut().set_contacts(names);
         }
         self.transfers.with(|transfers| transfers.configure(file_rules, &self.rooms));
     }

@@ -15,17 +15,16 @@ use warren_model::{
 };
 use warren_net::internal::connections::table::ConnectionTable;
 use warren_private::Device;
+use warren_rooms::{Announced, Members, Rooms};
 
 use super::leaf_links::LeafLinks;
 use crate::engine::{
     api::{
         Refusal, RoomLinks,
-        boards::Announced,
         devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
         roster::{Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
     },
     directory::leaves::{LeafEntry, LeafList},
-    rooms::{Rooms, members::Members},
 };
 
 /// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent`

@@ -11,6 +11,7 @@ use warren_model::{features, room_members::RoomEvent};
 use warren_net::internal::{
     connections::table::AGENT, introduction::Introduction, protocols::StreamEvent, resolved::Resolution,
 };
+use warren_rooms as rooms;
 
 use super::{RoomServices, mesh, mesh_mut, relay_roles};
 use crate::engine::{
@@ -20,7 +21,6 @@ use crate::engine::{
     leaves,
     node::{Api, parts::Parts},
     pulse::{Pulse, PulseResult},
-    rooms,
     transfers::{self, Transfers},
 };
 

@@ -15,11 +15,12 @@ use warren_base::{
     store::Written,
 };
 use warren_model::{
-    Invitation, Nick, PeerName, Role, Room, Secret, features, grantee::Grantee, invitation::terms::Terms,
-    leaf, limits, roster_name::RosterName,
+    Invitation, Nick, PeerName, Role, Room, Secret, event::if_private, features, grantee::Grantee,
+    invitation::terms::Terms, leaf, limits, roster_name::RosterName,
 };
 use warren_net::internal::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of};
 use warren_private::{PrivateError, Roster, invitation_id};
+use warren_rooms::Rooms;
 use warren_tunnels::limits::FLEET_NODES;
 
 use super::RoomServices;
@@ -28,13 +29,11 @@ use crate::engine::{
         Answer, Refusal, after_writes, reply,
         roster::{
             IssuedInvitation, LeafAccess, LeafState, OtherRoom, RosterAnswer, RosterChange, RosterCommand,
-            if_private,
         },
     },
     directory::{Directory, leaves::FoundLeaf},
     leaves::{Approval, Leaves, Renaming, hub_of},
     node::{client::Client, paired_rooms::Reply, parts::Parts, without_self},
-    rooms::Rooms,
     settings::Config,
 };
 
@@ -147,7 +146,7 @@ impl RoomServices {
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
         // A file that cannot be read may record a move. In either case, only the leaf's own room is joined.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
-            return self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx));
+            return Ok(self.in_rooms(node, |rooms, cx| rooms.join_or_create_private(room, cx))?);
         }
         if let Some(other) = self.other_leaf_room(room) {
             return Err(PrivateError::NotAdmitted(format!(
@@ -440,7 +439,7 @@ impl RoomServices {
         let (_, room_existed) = self.report_if_founded(
             &room,
             client.number,
-            |rooms, cx| rooms.join_or_create_private(&room, cx),
+            |rooms, cx| Ok(rooms.join_or_create_private(&room, cx)?),
             node,
         )?;
         self.on_chosen(&room, node);

@@ -16,14 +16,14 @@ use warren_net::internal::{
     protocols::Streams,
     scope::Networks,
 };
+use warren_rooms::{EventBus, Rooms};
 
 use super::{link_reports::LinkReports, seclusion::Seclusion};
 use crate::engine::{
-    api::{EventBus, Handle, advice::NOTHING_TO_DO},
+    api::{Handle, advice::NOTHING_TO_DO},
     directory::leaves::{LeafEntry, LeafList},
     leaves::{Event, Leaves},
     node::behaviour::Behaviour,
-    rooms::Rooms,
     settings::Kept,
 };
 

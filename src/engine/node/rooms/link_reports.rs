@@ -3,11 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::engine::{
-    api::EventBus,
-    leaves::{Event, Leaves},
-    rooms::Rooms,
-};
+use warren_rooms::{EventBus, Rooms};
+
+use crate::engine::leaves::{Event, Leaves};
 
 /// Minimum interval between two reports. Each report lists all leaves, and thousands of them connect at once
 /// when a hub starts.

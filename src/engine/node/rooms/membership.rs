@@ -10,22 +10,28 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use warren_model::{
-    Invitation, Nick, PeerName, Role, Room, Secret, features, invitation::terms::Terms, limits,
+    Invitation, Nick, PeerName, Role, Room, Secret,
+    event::{Event, if_private},
+    features,
+    invitation::terms::Terms,
+    is_lobby, limits,
     roster_name::RosterName,
 };
 use warren_net::internal::scope::{is_circuit, peer_of};
 use warren_private::{PrivateError, invitation_id};
+use warren_rooms::{Context, Intent, RoomAnswer, RoomError, Rooms};
 
 use super::{
     RoomServices,
     configured_rooms::{RoomChanges, empty_file_complaint, report_doubt, without_forbidden},
+    storing,
 };
 use crate::{
     base::logs,
     engine::{
         api::{
-            Answer, Event, Refusal, reply, reply_when_stored,
-            roster::{IssuedInvitation, RosterChange, if_private},
+            Answer, Refusal, reply, reply_when_stored,
+            roster::{IssuedInvitation, RosterChange},
         },
         leaves::hub_of,
         node::{
@@ -35,8 +41,7 @@ use crate::{
             paired_rooms::Reply,
             parts::Parts,
         },
-        rooms::{Context, Intent, Rooms},
-        settings::{Config, is_lobby},
+        settings::Config,
     },
 };
 
@@ -44,7 +49,7 @@ use crate::{
 /// has to be private.
 pub(crate) fn join_hint(why: &Refusal) -> &'static str {
     match why {
-        Refusal::Private(PrivateError::NotPrivate(_)) if features::MQTT.is_built => {
+        Refusal::Room(RoomError::Private(PrivateError::NotPrivate(_))) if features::MQTT.is_built => {
             "; for MQTT, give its invitation, create it with 'warren invite --private' in place of --room, or give --mqtt-public"
         }
         _ => "",
@@ -237,7 +242,7 @@ impl RoomServices {
             Some((_, secret)) => self.in_rooms(node, |rooms, cx| {
                 let is_new = !rooms.membership().is_private(room);
                 let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
-                    if matches!(refusal, Refusal::Private(PrivateError::Expired(_))) {
+                    if matches!(refusal, RoomError::Private(PrivateError::Expired(_))) {
                         rooms.membership_mut().admissions_mut().on_refused(room, secret);
                     }
                 })?;
@@ -250,14 +255,14 @@ impl RoomServices {
             None => self.join(room.clone(), Intent::Named, node),
         };
         match result {
-            Err(
-                why @ (Refusal::Private(PrivateError::Expired(_))
-                | Refusal::Private(PrivateError::NameTaken(_))
-                | Refusal::Private(PrivateError::NotAdmitted(_))
-                | Refusal::Withheld { .. }),
-            ) => {
+            Err(Refusal::Room(
+                why @ (RoomError::Private(
+                    PrivateError::Expired(_) | PrivateError::NameTaken(_) | PrivateError::NotAdmitted(_),
+                )
+                | RoomError::Withheld { .. }),
+            )) => {
                 // The room stays in the list, so that lines typed for it go to no other room.
-                self.in_rooms(node, |rooms, cx| rooms.list_as_closed(room, why, cx))
+                Ok(self.in_rooms(node, |rooms, cx| rooms.list_as_closed(room, why, cx))?)
             }
             result => result,
         }
@@ -274,7 +279,7 @@ impl RoomServices {
     /// invitation, so it does not count as the choice of a public room.
     fn join_by_bare_invitation(&mut self, room: &Room, node: &mut Parts<'_>) -> Result<(), Refusal> {
         self.join(room.clone(), Intent::Implied, node).map_err(|refusal| match refusal {
-            Refusal::NewPublicRoom { .. } => Refusal::from(PrivateError::NotAdmitted(format!(
+            Refusal::Room(RoomError::NewPublicRoom { .. }) => Refusal::from(PrivateError::NotAdmitted(format!(
                 "the invitation to '{room}' ends with the room's name, and would lead to a public room; copy the \
                  whole line again, or give only the name for the public room"
             ))),
@@ -290,7 +295,7 @@ impl RoomServices {
                 self.on_chosen(&room, node);
                 self.answer_when_stored(self.joined_answer(room), answer, node);
             }
-            Err(refusal) => reply(&answer, Err(refusal)),
+            Err(error) => reply(&answer, Err(error.into())),
         }
     }
 
@@ -514,7 +519,7 @@ impl RoomServices {
         let (secret, room_existed) = self.report_if_founded(
             &room,
             client,
-            |rooms, cx| rooms.invite_as(&room, role, guest, terms, cx),
+            |rooms, cx| Ok(rooms.invite_as(&room, role, guest, terms, cx)?),
             node,
         )?;
         if role.is_some() {
@@ -588,7 +593,7 @@ impl RoomServices {
     /// Sends an answer when the keys are written, and the files from which a restart learns the rooms.
     fn answer_when_stored(&mut self, answer: Answer, client: Reply, node: &mut Parts<'_>) {
         let client = self.after_writes(client, node);
-        self.rooms.membership_mut().answer_when_stored(answer, client);
+        storing::answer_when_stored(&mut self.rooms, answer, client);
     }
 
     /// Mutes or unmutes a peer, and answers when that is stored.
@@ -701,8 +706,10 @@ impl RoomServices {
         let reports_failure = true;
         let answer = node.choices.after_writes(keys_written, reports_failure, answer);
         match result {
-            Ok(()) if deletes => self.rooms.answer_when_committed(Answer::Forgotten(unshared), answer),
-            result => reply(&answer, result.map(|()| Answer::Left(unshared))),
+            Ok(()) if deletes => {
+                self.rooms.answer_when_committed(RoomAnswer::Forgotten(unshared), answer.into())
+            }
+            result => reply(&answer, result.map(|()| Answer::Left(unshared)).map_err(Refusal::from)),
         }
     }
 }

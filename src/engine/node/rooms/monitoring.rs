@@ -9,9 +9,10 @@ use warren_net::internal::{
     outcomes::DialOutcome,
 };
 use warren_private::PrivateError;
+use warren_rooms::Rooms;
 
 use super::configured_rooms::empty_file_complaint;
-use crate::engine::{api::Refusal, rooms::Rooms, settings::Config};
+use crate::engine::{api::Refusal, settings::Config};
 
 /// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
 /// caches a missing name for 5 s.

@@ -8,7 +8,7 @@ use warren_model::{
     roster_name::RosterName,
 };
 
-use super::{RoomServices, membership::describe_invitation};
+use super::{RoomServices, membership::describe_invitation, storing};
 use crate::{
     base::logs,
     engine::{
@@ -53,7 +53,7 @@ impl RoomServices {
     }
 
     pub(crate) fn answer_when_keys_stored(&mut self, answer: Answer, client: &Client) {
-        self.rooms.membership_mut().answer_when_stored(answer, client.channel());
+        storing::answer_when_stored(&mut self.rooms, answer, client.channel());
     }
 
     /// Returns the pending write of the file of private rooms.

@@ -11,12 +11,12 @@ use warren_base::{memory::Usage, optional::Optional};
 use warren_gossip::internal::{self as gossip, Router};
 use warren_model::{Content, Room, features, large::PayloadId, room_members::RoomEvent};
 use warren_net::internal::protocols::Streams;
+use warren_rooms::{RoomError, Rooms};
 
 use crate::engine::{
     api::{Answer, PayloadCommand, Refusal, Storage, reply},
     blobs::{Blobs, Event, View},
     node::settings,
-    rooms::Rooms,
     settings::Config,
 };
 
@@ -109,7 +109,7 @@ impl LargePayloads {
             PayloadCommand::Send(room, payload, _)
                 if view.rooms.membership().is_private(&room) && !payload.is_encrypted() =>
             {
-                reply(&answer, Err(Refusal::NotInRoom(room)));
+                reply(&answer, Err(Refusal::from(RoomError::NotInRoom(room))));
             }
             PayloadCommand::Send(room, payload, data) => {
                 let answer = payloads.defer_until_stored(room.clone(), payload, answer);
@@ -130,7 +130,7 @@ impl LargePayloads {
         mesh: &Router,
     ) {
         let Some((payloads, view)) = self.store_and_view(rooms, mesh) else {
-            return rooms.confirm(room, messages, answer);
+            return rooms.confirm(room, messages, answer.into());
         };
         let room = match room {
             Some(room) => Ok(room),
@@ -138,7 +138,7 @@ impl LargePayloads {
         };
         match room {
             Ok(room) => payloads.confirm(room, messages, Some(answer), &view),
-            Err(refusal) => reply(&answer, Err(refusal)),
+            Err(error) => reply(&answer, Err(error.into())),
         }
     }
 
@@ -201,7 +201,7 @@ impl LargePayloads {
         while let Some((payloads, view)) = self.store_and_view(rooms, mesh)
             && let Some((room, messages, answer)) = payloads.next_confirmed(&view)
         {
-            rooms.confirm(Some(room), messages, answer);
+            rooms.confirm(Some(room), messages, answer.into());
         }
     }
 

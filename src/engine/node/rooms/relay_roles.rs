@@ -2,11 +2,9 @@
 
 use libp2p::{PeerId, Swarm};
 use warren_net::internal::relay::server::Role;
+use warren_rooms::Rooms;
 
-use crate::engine::{
-    node::{behaviour::Behaviour, relaying::RELAYS_FOR_MEMBERS},
-    rooms::Rooms,
-};
+use crate::engine::node::{behaviour::Behaviour, relaying::RELAYS_FOR_MEMBERS};
 
 /// Starts or stops relaying for a connected peer, according to its current relation to this node.
 pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {

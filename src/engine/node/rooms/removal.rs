@@ -8,6 +8,7 @@ use warren_base::{
 };
 use warren_model::{PeerName, Role, Room, features, grantee::Grantee};
 use warren_private::{Device, PrivateError, Roster};
+use warren_rooms::RoomError;
 
 use super::RoomServices;
 use crate::engine::{
@@ -136,7 +137,11 @@ impl RoomServices {
     pub(crate) fn why_nothing_removed(&self, peers: &[PeerId], first: PeerId) -> Refusal {
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| readers(roster, peers).next().is_some());
-        if rosters.is_empty() { Refusal::NotAMember(first) } else { self.not_owner(&rosters, peers) }
+        if rosters.is_empty() {
+            Refusal::from(RoomError::NotAMember(first))
+        } else {
+            self.not_owner(&rosters, peers)
+        }
     }
 
     /// Returns the refusal for a command that would only remove peers from rooms of other owners.

@@ -8,20 +8,25 @@
 
 use libp2p::PeerId;
 use warren_model::{
-    PeerName, Role, Room, features, grantee::Grantee, invitation::terms::InvitationId,
+    PeerName, Role, Room,
+    event::{IfPrivate, if_private},
+    features,
+    grantee::Grantee,
+    invitation::terms::InvitationId,
     recovery_code::RecoveryCode,
 };
 use warren_private::{Device, PrivateError, Roster};
+use warren_rooms::{CodeRequest, RoomError, Rooms};
 
-use super::{RoomServices, devices::sort_by_name};
+use super::{RoomServices, devices::sort_by_name, storing};
 use crate::engine::{
     api::{
         Answer, Refusal,
         devices::DeviceStatus,
         reply,
         roster::{
-            CodeRequest, IfPrivate, LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions,
-            RosterAnswer, RosterChange, RosterCommand, if_private,
+            LeafState, OtherRoom, Recovery, RemovalEffects, RemoveOptions, RosterAnswer, RosterChange,
+            RosterCommand,
         },
     },
     directory::{Directory, single_device},
@@ -32,7 +37,6 @@ use crate::engine::{
         parts::Parts,
         removal::no_leaf,
     },
-    rooms::Rooms,
 };
 
 impl RoomServices {
@@ -111,7 +115,7 @@ impl RoomServices {
         }
         let peers = self.directory().devices_to_remove(&room, name)?;
         let answer = match self.remove_members(&room, &peers, client.origin == Origin::Remote, node) {
-            Err(Refusal::Private(PrivateError::NotOwner(_))) => {
+            Err(Refusal::Room(RoomError::Private(PrivateError::NotOwner(_)))) => {
                 return Err(self.not_owner(&[self.rooms.roster(&room)?], &peers));
             }
             result => result?,
@@ -296,7 +300,7 @@ impl RoomServices {
         sort_by_name(&mut answer.roster.devices);
         let answer = Answer::Roster(if_private(answer));
         if is_change {
-            self.rooms.membership_mut().answer_when_stored(answer, client);
+            storing::answer_when_stored(&mut self.rooms, answer, client);
         } else {
             reply(&client, Ok(answer));
         }
@@ -309,7 +313,7 @@ impl RoomServices {
 pub(super) fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
     let membership = rooms.membership();
     let first_private = || membership.room_names().iter().find(|room| membership.is_private(room)).cloned();
-    membership.resolve_room(room.or_else(first_private))
+    Ok(membership.resolve_room(room.or_else(first_private))?)
 }
 
 /// Finds the room in which an invitation is open. Without a `room`, it searches all private rooms.
@@ -348,7 +352,7 @@ fn resolve_names(
 }
 
 fn find_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
-    roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
+    roster.devices.iter().find(|device| device.peer == *peer).ok_or(RoomError::NotAMember(*peer).into())
 }
 
 /// Whether `devices` contains a device that is not removed and belongs to the same person as `device`.

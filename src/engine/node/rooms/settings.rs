@@ -1,11 +1,11 @@
 //! Extracts the settings of the rooms and of direct messages from the node's [`Config`].
 
 use warren_model::features;
+use warren_rooms as rooms;
 
 use crate::engine::{
     direct::MailSettings,
     node::settings::disk,
-    rooms,
     settings::{Config, IdentitySource},
 };
 

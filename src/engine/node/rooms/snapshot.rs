@@ -5,11 +5,12 @@ use std::time::Instant;
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use warren_model::{Room, grantee::Grantee};
 use warren_net::internal::{connections::table::ConnectionTable, nat::report::Reachability, scope};
+use warren_rooms::RoomInfo;
 
 use super::{RoomServices, devices::DeviceView, mesh};
 use crate::engine::{
     api::{
-        By, MonitoredDevice, RoomInfo, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
+        By, MonitoredDevice, RoomSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest,
         roster::{LeafState, RosterAnswer, RosterChange},
     },
     node::{Node, meeting},

@@ -1,12 +1,12 @@
 //! Collects what `warren status` shows of the rooms and the leaves.
 
 use warren_model::{HistoryExtent, Room, features};
+use warren_rooms::Rooms;
 
 use super::{RoomServices, devices::advice_on_leaves};
 use crate::engine::{
     api::Neglected,
     node::{diagnosis::RoomFindings, parts::Parts},
-    rooms::Rooms,
 };
 
 impl RoomServices {

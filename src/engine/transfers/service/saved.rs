@@ -17,8 +17,9 @@ use warren_base::{
     faults::FaultList,
     store::{self, StateFile},
 };
+use warren_model::event::TransferState as State;
 
-use super::{Record, Slot, State, limits};
+use super::{Record, Slot, limits};
 use crate::base::files::os_text;
 
 /// How long the starting node waits for the disk of a received file. If the disk takes longer, the node goes

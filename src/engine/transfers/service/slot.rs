@@ -16,13 +16,14 @@ use async_channel::Sender;
 use futures::AsyncWriteExt;
 use libp2p::Stream;
 use warren_base::{backoff::Backoff, delay::Delay, timeout::timeout};
+use warren_model::event::{Pace, Route, Transfer, TransferState as State};
 use warren_net::internal::protocols::{Lease, Streams};
 
 use super::ReplySender;
 use crate::{
     base::files::traits::Kind,
     engine::{
-        api::{FileCommand, Pace, Transfer, TransferState as State, route::Route},
+        api::FileCommand,
         transfers::{
             limits,
             rate::RateMeter,

@@ -11,12 +11,13 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 use warren_model::profile::Profile;
+use warren_rooms::Announced;
 use warren_tunnels::Reason;
 
 use crate::{
     app::frontend::jobs::dispatch::exchange::Greeting,
     engine::{
-        api::boards::{Announced, Candidate, Candidates, Presence, Suspect},
+        api::boards::{Candidate, Candidates, Presence, Suspect},
         settings::jobs::ABSENCE,
     },
 };

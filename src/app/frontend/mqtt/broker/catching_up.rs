@@ -6,21 +6,21 @@
 
 use std::{ops::Range, sync::Arc};
 
-use warren_model::{Pattern, cursor::Mark, leaf};
+use warren_model::{
+    Pattern,
+    cursor::Mark,
+    event::{Audience, WholeEnvelope},
+    leaf,
+};
+use warren_rooms::{LogPage, LogRequest, limits::MQTT_STALE_AGE};
 
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            losses::Loss,
-            session::{LogPosition, SeriesPosition, Session, Source},
-            subscriptions::SYSTEM,
-        },
-    },
-    engine::api::{
-        Audience, WholeEnvelope,
-        log_page::{LogPage, LogRequest},
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        losses::Loss,
+        session::{LogPosition, SeriesPosition, Session, Source},
+        subscriptions::SYSTEM,
     },
 };
 
@@ -299,10 +299,8 @@ impl Broker {
                 }
                 // A measurement of a leaf is never stale.
                 let is_leaf_measurement = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
-                let is_stale = value.qos == 0
-                    && !data.is_retained
-                    && !is_leaf_measurement
-                    && *age >= limits::MQTT_STALE_AGE;
+                let is_stale =
+                    value.qos == 0 && !data.is_retained && !is_leaf_measurement && *age >= MQTT_STALE_AGE;
                 self.sessions[slot].offer_deferred(&publication, position.offset, is_of_own_client, is_stale);
             }
         }

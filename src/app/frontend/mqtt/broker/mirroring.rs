@@ -11,12 +11,13 @@ use std::{
 
 use warren_history::Walk;
 use warren_model::{Message, Room};
+use warren_rooms::Retained;
 
 use super::{Broker, Provenance, version};
 use crate::{
     app::frontend::mqtt::{losses::Loss, retained::Replay},
     embed::{Reply, RoomClient},
-    engine::api::{Handle, Refusal, internal::Retained},
+    engine::api::{Handle, Refusal},
 };
 
 /// Reads the room's retained messages. It is a separate client of the node, so that its requests do not wait

@@ -4,14 +4,13 @@ use libp2p::PeerId;
 use warren_model::{
     Data,
     cursor::{Cursor, Step},
+    event::{Audience, WholeEnvelope},
 };
 use warren_net::internal::transport::limits::CLOCK_FLOOR;
+use warren_rooms::limits::MQTT_STALE_AGE;
 
 use super::*;
-use crate::{
-    app::frontend::mqtt::{boot::BootTime, broker::Stopping, losses::Loss},
-    engine::api::{Audience, WholeEnvelope},
-};
+use crate::app::frontend::mqtt::{boot::BootTime, broker::Stopping, losses::Loss};
 
 /// A time that a clock which has been set may show.
 const WALL_MS: u64 = CLOCK_FLOOR * 1000;
@@ -222,7 +221,7 @@ fn of_a_late_envelope_only_qos_0_that_is_not_retained_is_dropped() {
         (publish(0, "t", b"open"), publish(QOS_1, "t", b"x"), publish(0, "t", b"21"));
     connect(far, &[hello("p"), command.clone(), event.clone(), publish(RETAIN, "t", b"21")]);
     let envelopes = [store(far, 0), store(far, 0)];
-    for (age, first) in [(limits::MQTT_STALE_AGE, vec![]), (limits::MQTT_STALE_AGE / 2, command)] {
+    for (age, first) in [(MQTT_STALE_AGE, vec![]), (MQTT_STALE_AGE / 2, command)] {
         let broker = &mut broker(1);
         let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
         envelopes.iter().for_each(|envelope| arrive(broker, envelope, age, false));

@@ -12,6 +12,7 @@ use smol::future;
 use tinyjson::JsonValue;
 use warren_base::{delay::Delay, timeout::timeout};
 use warren_model::limits::TEXT_BYTES;
+use warren_rooms::RoomError;
 
 use super::{
     screen::{Screen, Typed},
@@ -180,7 +181,7 @@ impl Attached {
         {
             match typed {
                 Typed::Line(line) if Object::new().text("line", &line).line().len() > limits::LINE_BYTES => {
-                    screen.draw(&format!("! {}", Refusal::TooLong(line.len()))).await?;
+                    screen.draw(&format!("! {}", Refusal::from(RoomError::TooLong(line.len())))).await?;
                 }
                 Typed::Line(line) if !is_quit(&line) => self.unhandled_lines.push_back(line),
                 _ => self.is_ending = true,

@@ -11,12 +11,13 @@ use std::{
 
 use rustix::fs::OFlags;
 use warren_base::errands::{self, Errands};
-use warren_model::redaction::hide_keys;
+use warren_model::{event::Event, redaction::hide_keys};
+use warren_rooms::Item;
 
 use crate::{
     app::frontend::limits,
     base::{files, limits::DISK_PATIENCE, logs},
-    engine::api::{Event, Handle, Item},
+    engine::api::Handle,
 };
 
 /// Size to which the line editor's history file is limited when it is loaded.

@@ -18,7 +18,13 @@ use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 use async_channel::{Receiver, Sender};
 use smol::future;
 use tinyjson::JsonValue;
-use warren_model::{Room, limits::TEXT_BYTES};
+use warren_model::{
+    Room,
+    event::{Event, MailEvent, MailState, TransferState},
+    is_lobby,
+    limits::TEXT_BYTES,
+};
+use warren_rooms::{Earlier, EventReader, Item, Paging, limits::CONTROL_EVENT_BYTES};
 
 use super::{mark_typing, view::View, withdrawn_text};
 use crate::{
@@ -30,14 +36,7 @@ use crate::{
         terminal::{AttachedTerminal, ScreenUpdate, Style, input::Source, read, report_no_members},
     },
     base::logs,
-    engine::{
-        api::{
-            Answer, Command, Earlier, Event, EventReader, Handle, Item, MailEvent, MailState, Paging,
-            TransferState,
-        },
-        limits::CONTROL_EVENT_BYTES,
-        settings::is_lobby,
-    },
+    engine::api::{Answer, Command, Handle},
 };
 
 /// The node's state for one attached terminal.

@@ -4,17 +4,19 @@
 use std::time::SystemTime;
 
 use libp2p::PeerId;
-use warren_model::{Room, features};
+use warren_model::{
+    Room,
+    event::{Event, MailEvent, OutboxMessage, OutboxState, Transfer, TransferState},
+    features,
+};
+use warren_rooms::Item;
 
 use super::words::Words;
-use crate::{
-    app::frontend::{
-        commands::outbox,
-        json, local_time,
-        terminal::{ScreenUpdate, Style, format_item, render},
-        text,
-    },
-    engine::api::{Event, Item, MailEvent, OutboxMessage, OutboxState, Transfer, TransferState},
+use crate::app::frontend::{
+    commands::outbox,
+    json, local_time,
+    terminal::{ScreenUpdate, Style, format_item, render},
+    text,
 };
 
 const BELL: &str = "\x07";

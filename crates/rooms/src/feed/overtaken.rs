@@ -1,0 +1,86 @@
+//! Keeps the MQTT server's record of [overtaken](crate::superseded) messages.
+//!
+//! The record is only in memory. So a late message waits until the history has shown the subjects of the later
+//! messages that the server got before the record began.
+
+use std::ops::Range;
+
+use warren_model::{
+    batch::Batch,
+    cursor::{Position, SourceRange},
+};
+
+use super::Feed;
+use crate::{
+    delivery::Delivery,
+    superseded::{MayPrecede, Overtaking},
+};
+
+impl Feed {
+    /// Records a batch that ends at `end`, and returns the indices of its overtaken messages.
+    pub(super) fn find_overtaken(
+        &mut self,
+        delivery: &Delivery<'_>,
+        end: Position,
+        is_late: bool,
+    ) -> Vec<usize> {
+        let Some(overtaking) = self.overtaking() else { return Vec::new() };
+        let overtaken = overtaking.record(subjects_of(delivery.batch()), end, is_late, delivery.may_precede);
+        if overtaking.is_full()
+            && let Some(follower) = &mut self.follower
+        {
+            let mut cursor = self.cursor.clone();
+            cursor.skipped.remove(end, delivery.batch().messages);
+            if !is_late {
+                cursor.advance(end, delivery.now);
+            }
+            follower.overtaking = Some(Box::new(Overtaking::new(&cursor)));
+        }
+        overtaken
+    }
+
+    /// Returns the runs and numbers for which to search the history before a batch that ends at `end`. If the caller
+    /// `searches`, they are not returned again.
+    pub(crate) fn unsearched_successors(
+        &mut self,
+        end: Position,
+        searches: bool,
+        may_precede: MayPrecede<'_>,
+    ) -> Vec<(u64, Range<u32>)> {
+        if self.cursor.skipped.find(end).is_none() {
+            return Vec::new();
+        }
+        let overtaking = self.overtaking();
+        overtaking.map_or(Vec::new(), |record| record.unsearched_successors(end, searches, may_precede))
+    }
+
+    /// Records a batch that such a search has found. `has_more` is whether the search was cut short.
+    pub(crate) fn record_successor(
+        &mut self,
+        batch: &Batch,
+        end: Position,
+        has_more: bool,
+        may_precede: MayPrecede<'_>,
+    ) {
+        if let Some(overtaking) = self.overtaking() {
+            overtaking.record_found(subjects_of(batch), end, (batch.place.number, has_more), may_precede);
+        }
+    }
+
+    fn overtaking(&mut self) -> Option<&mut Overtaking> {
+        let follower = self.follower.as_mut()?;
+        Some(
+            follower
+                .overtaking
+                .get_or_insert_with(|| Box::new(Overtaking::new(&follower.start_point.cursor))),
+        )
+    }
+}
+
+fn subjects_of(batch: &Batch) -> impl Iterator<Item = (&str, Option<SourceRange>)> {
+    let data = batch.message.as_ref().and_then(|message| message.content.data());
+    let values = data.into_iter().flat_map(|data| data.values());
+    values
+        .enumerate()
+        .map(|(index, value)| (value.subject, batch.crossing(index).and_then(|crossing| crossing.source)))
+}

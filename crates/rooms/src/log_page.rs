@@ -1,0 +1,24 @@
+//! Parts of a room's log that the MQTT server reads again, for sessions that are behind.
+
+use std::ops::Range;
+
+use warren_model::{Pattern, event::WholeEnvelope};
+
+/// The argument of [`Handle::log_page`](super::Handle::log_page).
+#[derive(Debug)]
+pub struct LogRequest {
+    pub offsets: Range<u64>,
+    /// If set, the page may omit the messages that match none of these patterns.
+    pub patterns: Option<Vec<Pattern>>,
+}
+
+/// The result of [`Handle::log_page`](super::Handle::log_page).
+#[derive(Debug)]
+pub struct LogPage {
+    /// The messages at these offsets, each as it was sent.
+    pub envelopes: Vec<WholeEnvelope>,
+    /// The offsets that the page covers. They begin where those of the request do, and may end earlier.
+    pub offsets: Range<u64>,
+    /// Whether the history lacks some of these offsets.
+    pub has_hole: bool,
+}
