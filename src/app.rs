@@ -13,3 +13,6 @@ pub mod fuzzing;
 pub(crate) mod limits;
 pub(crate) mod nat_report;
 pub(crate) mod program;
+pub(crate) mod signals;
+pub(crate) mod spawn;
+pub(crate) mod standard_streams;

@@ -7,7 +7,6 @@
 #![warn(missing_docs, missing_debug_implementations)]
 
 mod builder;
-mod client;
 mod direct;
 mod error;
 mod events;
@@ -25,7 +24,6 @@ mod stream;
 mod subscription;
 mod warren;
 
-pub(crate) use self::client::{Reply, RoomClient};
 pub(crate) use self::host::Host;
 pub use self::stream::{Allow, Listener, Stream};
 pub use self::{

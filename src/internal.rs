@@ -1,11 +1,11 @@
 //! What the project's own tests and benchmarks reach of the inside, behind the feature `internal`. Any release may
 //! change it.
 
-pub use crate::engine::api::Forwarding;
+pub use warren_engine::api::Forwarding;
 pub use warren_model::{Invitation, Nick, Role, Room, Timestamp, features::ALL as FEATURES};
 
 pub mod direct {
-    pub use crate::engine::direct::wire::{Card, PROTOCOL, Request, Verdict, sign};
+    pub use warren_engine::direct::wire::{Card, PROTOCOL, Request, Verdict, sign};
 }
 
 pub mod envelope {
@@ -37,21 +37,19 @@ pub mod identity {
 }
 
 pub mod limits {
-    pub use crate::{
-        app::{
-            frontend::limits::{
-                CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, MQTT_IN_FLIGHT,
-                WEB_CLIENTS, WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
-            },
-            limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
+    pub use crate::app::{
+        frontend::limits::{
+            CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, MQTT_IN_FLIGHT,
+            WEB_CLIENTS, WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
         },
-        engine::{
-            api::limits::HISTORY_SHOWN_MOST,
-            direct::limits::TYPING_INTERVAL,
-            limits::{FILE_BYTES, KEY_LOCK_OF_CLIENT},
-            settings::limits::MQTT_USERS_BYTES,
-            transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
-        },
+        limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
+    };
+    pub use warren_engine::{
+        api::limits::HISTORY_SHOWN_MOST,
+        direct::limits::TYPING_INTERVAL,
+        limits::{FILE_BYTES, KEY_LOCK_OF_CLIENT},
+        settings::limits::MQTT_USERS_BYTES,
+        transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
     };
     pub use warren_gossip::internal::limits::{DEAD_LINK, GOSSIP_HEARTBEAT, MESH, SEEN_TIME};
     pub use warren_history::limits::HISTORY_EXCHANGES;

@@ -138,9 +138,7 @@
 extern crate self as warren;
 
 mod app;
-mod base;
 mod embed;
-mod engine;
 #[cfg(any(test, feature = "internal"))]
 #[doc(hidden)]
 pub mod internal;

@@ -16,6 +16,25 @@ mod without_rooms;
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use warren_base::files::os_text;
+use warren_engine::{
+    logs::LogConfig,
+    settings::{
+        Config, ConfigSource, IdentitySource, access, at_most,
+        common::CommonSettings,
+        error::ConfigError,
+        file_rule,
+        jobs::BoardSettings,
+        keep, path,
+        rooms::{NamedRooms, named_rooms},
+        service::{self, control, log_format},
+        sites::web_hosts,
+        state::{Kept, usual_state_dir},
+        sync,
+        transports::{everywhere, transports, web_origins},
+        tunnels::{forward_rules, tunnel_config},
+    },
+};
 use warren_gossip::internal::{
     self as gossip,
     limits::{MESH, MESH_DEGREES},
@@ -30,117 +49,96 @@ use warren_net::internal::{
 use warren_rooms::limits::AUTHOR_RATE_MOST;
 
 use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
-use crate::{
-    app::{
-        cli::{self, NodeOptions},
-        limits,
-    },
-    base::{files::os_text, logs::LogConfig, standard_streams::print_error},
-    engine::settings::{
-        Config, ConfigSource, IdentitySource, access, at_most,
-        common::CommonSettings,
-        error::ConfigError,
-        file_rule,
-        jobs::BoardSettings,
-        keep,
-        mainline::MainlineConfig,
-        path,
-        rooms::{NamedRooms, named_rooms},
-        service::{self, control, log_format},
-        sites::web_hosts,
-        state::{Kept, usual_state_dir},
-        sync,
-        transports::{everywhere, transports, web_origins},
-        tunnels::{forward_rules, tunnel_config},
-    },
+use crate::app::{
+    cli::{self, NodeOptions},
+    config::mainline::mainline_config,
+    limits,
+    standard_streams::print_error,
 };
 
 /// `--stun-server public`: the servers of Google and Twilio.
 const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
 
-impl Config {
-    /// Validates the options of a command line, together with those of the configuration file that it names.
-    pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
-        Self::read(given, false)
-    }
+/// Validates the options of a command line, together with those of the configuration file that it names.
+pub(crate) fn config_of(given: NodeOptions) -> Result<Config, ConfigError> {
+    read_config(given, false)
+}
 
-    /// Like [`Self::new`]. `is_default_file` is true if the configuration file is the user's default one, and
-    /// was not set explicitly with `--config`. The command line's rooms then come before those of the file.
-    pub(crate) fn read(given: NodeOptions, is_default_file: bool) -> Result<Self, ConfigError> {
-        let (file, mut all) = file::ConfigFile::read(&given)?;
-        let config_file_room_count = all.room.len();
-        all.merge(&given);
-        // OpenWrt's init script asks in this way which options a build has.
-        if given.check {
-            given.check_built()?;
-        }
-        if let Some(fault) = without_rooms::leave_out(&mut all) {
-            if given.check {
-                print_error(&fault);
-            }
-            all.skipped.push(fault);
-        }
-        // `all` is stored for reloads as it is now. In `options`, the room file and the names are resolved.
-        let mut options = all.clone();
-        let room_file_rooms =
-            options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-        let mut blank_files = Vec::new();
-        if let Some(path) = &all.room_file
-            && room_file_rooms.is_empty()
-            && !file::has_only_comments(path)
-        {
-            blank_files.push(path.clone());
-        }
-        let mut given_room_count = given.room.len();
-        if given.room_file.is_some() {
-            given_room_count += room_file_rooms.len();
-        }
-        options.room.extend(room_file_rooms);
-        if features::ROOMS.is_built && is_default_file && (given_room_count > 0 || given.room_file.is_some())
-        {
-            put_given_rooms_first(&mut options, &given, config_file_room_count, given_room_count);
-        }
-        warn_of_truncated_invitations(&options.room);
-        warn_of_thousands(&all);
-        // With an empty room file and no other room, `check` may add the default room. It is removed below.
-        let has_only_empty_room_file = all.room_file.is_some() && options.room.is_empty();
-        let options = if features::PAIRING.is_built {
-            names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
-        } else {
-            options
-        };
-        let mut config = check(options).map_err(|e| file.locate_error(e, &given))?;
-        // A certificate that the MQTT server cannot use is an error here only with `--check`.
-        if let Some(why) = config.mqtt_files.obstacle()
-            && given.check
-        {
-            return Err(file.locate_error(ConfigError::Mqtt(why), &given));
-        }
-        let has_no_room_option = all.room.is_empty() && all.room_file.is_none();
-        let is_in_default_room = !config.rooms.is_empty() && (has_only_empty_room_file || has_no_room_option);
-        let blank_config = match &given.config {
-            Some(path) if file.is_blank() => Some(path.clone()),
-            _ => None,
-        };
-        blank_files.extend(blank_config);
-        // A device such as `/dev/null` is empty on purpose.
-        let blank_file = blank_files.iter().find(|path| os_text::decode(path).is_file());
-        let blank_file = if features::ROOMS.is_built {
-            blank_file.or(file::BLANK_ENVIRONMENT_FILE.get()).cloned()
-        } else {
-            None
-        };
-        // `empty_file` is the file that should have listed the node's rooms, but is empty.
-        let empty_file = if is_in_default_room { all.room_file.clone().or(blank_file.clone()) } else { None };
-        if empty_file.is_some() {
-            config.rooms.clear();
-        }
-        let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
-        config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
-        config.source.bare_invitations = bare_invitations;
-        config.source.blank_file = blank_file;
-        Ok(config)
+/// Like [`config_of`]. `is_default_file` is true if the configuration file is the user's default one, and
+/// was not set explicitly with `--config`. The command line's rooms then come before those of the file.
+pub(crate) fn read_config(given: NodeOptions, is_default_file: bool) -> Result<Config, ConfigError> {
+    let (file, mut all) = file::ConfigFile::read(&given)?;
+    let config_file_room_count = all.room.len();
+    all.merge(&given);
+    // OpenWrt's init script asks in this way which options a build has.
+    if given.check {
+        given.check_built()?;
     }
+    if let Some(fault) = without_rooms::leave_out(&mut all) {
+        if given.check {
+            print_error(&fault);
+        }
+        all.skipped.push(fault);
+    }
+    // `all` is stored for reloads as it is now. In `options`, the room file and the names are resolved.
+    let mut options = all.clone();
+    let room_file_rooms =
+        options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
+    let mut blank_files = Vec::new();
+    if let Some(path) = &all.room_file
+        && room_file_rooms.is_empty()
+        && !file::has_only_comments(path)
+    {
+        blank_files.push(path.clone());
+    }
+    let mut given_room_count = given.room.len();
+    if given.room_file.is_some() {
+        given_room_count += room_file_rooms.len();
+    }
+    options.room.extend(room_file_rooms);
+    if features::ROOMS.is_built && is_default_file && (given_room_count > 0 || given.room_file.is_some()) {
+        put_given_rooms_first(&mut options, &given, config_file_room_count, given_room_count);
+    }
+    warn_of_truncated_invitations(&options.room);
+    warn_of_thousands(&all);
+    // With an empty room file and no other room, `check` may add the default room. It is removed below.
+    let has_only_empty_room_file = all.room_file.is_some() && options.room.is_empty();
+    let options = if features::PAIRING.is_built {
+        names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
+    } else {
+        options
+    };
+    let mut config = check(options).map_err(|e| file.locate_error(e, &given))?;
+    // A certificate that the MQTT server cannot use is an error here only with `--check`.
+    if let Some(why) = config.mqtt_files.obstacle()
+        && given.check
+    {
+        return Err(file.locate_error(ConfigError::Mqtt(why), &given));
+    }
+    let has_no_room_option = all.room.is_empty() && all.room_file.is_none();
+    let is_in_default_room = !config.rooms.is_empty() && (has_only_empty_room_file || has_no_room_option);
+    let blank_config = match &given.config {
+        Some(path) if file.is_blank() => Some(path.clone()),
+        _ => None,
+    };
+    blank_files.extend(blank_config);
+    // A device such as `/dev/null` is empty on purpose.
+    let blank_file = blank_files.iter().find(|path| os_text::decode(path).is_file());
+    let blank_file = if features::ROOMS.is_built {
+        blank_file.or(file::BLANK_ENVIRONMENT_FILE.get()).cloned()
+    } else {
+        None
+    };
+    // `empty_file` is the file that should have listed the node's rooms, but is empty.
+    let empty_file = if is_in_default_room { all.room_file.clone().or(blank_file.clone()) } else { None };
+    if empty_file.is_some() {
+        config.rooms.clear();
+    }
+    let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
+    config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
+    config.source.bare_invitations = bare_invitations;
+    config.source.blank_file = blank_file;
+    Ok(config)
 }
 
 /// Moves the rooms that the command line names to the front, since typed lines go to the first room.
@@ -220,7 +218,7 @@ fn check_node(
     relay_port: Option<u16>,
 ) -> Result<Config, ConfigError> {
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
-    let mainline = MainlineConfig::new(&options)?;
+    let mainline = mainline_config(&options)?;
     let udp_port = udp_port(&options, transports)?;
     let tunnels = tunnel_config(
         &options.allow_forward,

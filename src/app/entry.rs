@@ -21,23 +21,20 @@ pub use warren_model::{
     redaction::hide_keys,
 };
 
-use crate::{
-    app::{
-        cli::{
-            self, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat, NodeOptions,
-            Page, Publish, Serve, Ssh, Subscribe, node_grammar,
-        },
-        frontend::{
-            commands,
-            ctl::{self, Spawn},
-            jobs::{self, runners},
-        },
-        program::{self, Fault, clients},
+use warren_engine::error_stream::flush_errors;
+
+use crate::app::{
+    cli::{
+        self, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat, NodeOptions, Page,
+        Publish, Serve, Ssh, Subscribe, node_grammar,
     },
-    base::{
-        error_stream::flush_errors,
-        standard_streams::{print, print_error},
+    frontend::{
+        commands,
+        ctl::{self, Spawn},
+        jobs::{self, runners},
     },
+    program::{self, Fault, clients},
+    standard_streams::{print, print_error},
 };
 
 /// Operations that need unsafe code, and are therefore supplied by the binary. See [`main`].

@@ -1,6 +1,6 @@
 //! The frontends: the interfaces through which people and programs use a node. They include the terminal
 //! chat, JSON lines, the control socket, the web page, metrics and MQTT. Each converts between its own format
-//! and the commands and events of [`api`](crate::engine::api).
+//! and the commands and events of [`api`](warren_engine::api).
 //!
 //! In a build without the feature for a server, the stubs in `inert` replace that server's module.
 

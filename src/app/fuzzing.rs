@@ -6,21 +6,19 @@ mod autonat;
 mod settings;
 mod system;
 
-pub use crate::engine::blobs::fuzzing::peer as bodies;
-pub use crate::engine::direct::fuzzing::mail;
-pub use crate::engine::transfers::fuzzing::{archive, file};
+pub use warren_engine::fuzzing::blobs::peer as bodies;
+pub use warren_engine::fuzzing::direct::mail;
+pub use warren_engine::fuzzing::transfers::{archive, file};
 use warren_gossip::internal as gossip;
 pub use warren_history::fuzzing::{exchange as history_exchange, file as history_file};
 use warren_model::large;
 use warren_net::internal::connections::upkeep;
 pub use warren_tunnels::fuzzing::session::tunnel;
 
+use warren_engine::{backup, node, transfers};
 use warren_net::internal as net;
 
-use crate::{
-    app::frontend,
-    engine::{backup, node, transfers},
-};
+use crate::app::frontend;
 
 /// Parsers that share a target. The first byte of an input selects one.
 pub struct Target(&'static [Parser]);
@@ -74,10 +72,10 @@ pub const PEERS: Target = Target(&[
     (net::discovery::kademlia::fuzzing::message, net::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]
     (warren_peers::fuzzing::peer_record::card, warren_peers::fuzzing::peer_record::samples),
-    (crate::engine::leaves::fuzzing::stream, crate::engine::leaves::fuzzing::streams),
+    (warren_engine::fuzzing::leaves::stream, warren_engine::fuzzing::leaves::streams),
     (node::fuzzing::permissions, node::fuzzing::permission_lists),
-    (crate::engine::requests::fuzzing::head, crate::engine::requests::fuzzing::heads),
-    (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
+    (warren_engine::fuzzing::requests::head, warren_engine::fuzzing::requests::heads),
+    (warren_engine::fuzzing::pairing::guest, warren_engine::fuzzing::pairing::samples),
     (warren_tunnels::fuzzing::endpoint::stream, warren_tunnels::fuzzing::endpoint::samples),
     #[cfg(feature = "stun")]
     (net::nat::hole_punch::udp::fuzzing::message, net::nat::hole_punch::udp::fuzzing::samples),
@@ -108,8 +106,8 @@ pub const STATE: Target = Target(&[
     (node::fuzzing::rooms, node::fuzzing::room_files),
     (warren_rooms::fuzzing::stored::list, warren_rooms::fuzzing::stored::lists),
     (warren_rooms::fuzzing::stored::ending, warren_rooms::fuzzing::stored::endings),
-    (crate::engine::leaves::fuzzing::file, crate::engine::leaves::fuzzing::files),
-    (warren_rooms::fuzzing::stored::outbox::record, warren_rooms::fuzzing::stored::outbox::records),
+    (warren_engine::fuzzing::leaves::file, warren_engine::fuzzing::leaves::files),
+    (warren_rooms::fuzzing::outbox::record, warren_rooms::fuzzing::outbox::records),
     (warren_private::fuzzing::file::read, warren_private::fuzzing::file::samples),
     (system::address_book, system::address_books),
     (warren_tunnels::fuzzing::forwards::file, warren_tunnels::fuzzing::forwards::files),

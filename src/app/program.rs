@@ -24,8 +24,17 @@ use std::{
 use rustix::fs::FileType;
 use smol::{Executor, Task, future};
 use warren_base::{
-    accounts::Account, bell::WhenWoken, delay::Delay, faults::FaultList, memory, on_thread, store::Watch,
-    task, timeout::timeout,
+    accounts::Account, bell::WhenWoken, delay::Delay, faults::FaultList, files::os_text, memory, on_thread,
+    store::Watch, task, timeout::timeout,
+};
+use warren_engine::{
+    api::{Command, Handle},
+    error_stream::detach_errors,
+    limits::{GOODBYE, KEY_LOCK_OF_CLIENT},
+    logs::{self, LogConfig},
+    node::{Node, StartFault},
+    settings::{self, Config, ConfigError, IdentitySource, name_notes::name_notes},
+    state_dir::{NoKey, TokenPermissions},
 };
 use warren_model::{
     Invitation,
@@ -42,7 +51,9 @@ use crate::{
     app::{
         cli::{self, NodeOptions},
         config::{
+            config_of,
             file::note_environment_file,
+            read_config,
             reload::ReadOptions,
             subcommands::{IdConfig, NatConfig},
         },
@@ -57,26 +68,10 @@ use crate::{
             web::WebServer,
         },
         nat_report,
-    },
-    base::{
-        error_stream::detach_errors,
-        files::os_text,
-        logs::{self, LogConfig},
         signals::Signals,
         standard_streams::{print, print_error, waiting},
     },
     embed::Host,
-    engine::{
-        api::{Command, Handle},
-        backup::places,
-        limits::{GOODBYE, KEY_LOCK_OF_CLIENT},
-        node::{Node, StartFault},
-        settings::{self, Config, ConfigError, IdentitySource, name_notes::name_notes},
-        state_dir::{
-            NoKey,
-            token_permissions::{self, TokenPermissions},
-        },
-    },
 };
 
 /// How often a node that is built with glibc gives freed memory back to the system.
@@ -225,7 +220,7 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
         // A node must not block on standard error, so write to it from a thread.
         detach_errors();
     }
-    let mut config = Config::read(args, default_file.is_some())?;
+    let mut config = read_config(args, default_file.is_some())?;
     let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
     config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
     if let Some(file) = default_file {
@@ -244,7 +239,7 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     // Follow the user's configuration file, to show the identity that `warren run` would use.
     let config = settings::user_file();
     if uses_default_paths && config.is_some() {
-        let file_config = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+        let file_config = config_of(NodeOptions { config, ..NodeOptions::default() })?;
         let options = &ReadOptions::of(&file_config.source).all;
         args.identity = options.identity.clone();
         args.state_dir = options.state_dir.clone();
@@ -342,7 +337,13 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     // Record the paths of the node's files for `warren backup`.
     let _places = kept.and_then(|kept| {
         let option_files = ReadOptions::of(&config.source).files_to_record();
-        places::note(kept, &config.identity, config.history.as_deref(), &option_files, &config.faults)
+        warren_engine::backup::note(
+            kept,
+            &config.identity,
+            config.history.as_deref(),
+            &option_files,
+            &config.faults,
+        )
     });
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
@@ -510,7 +511,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().with_may_grant(has_grants);
     let Some(kept) = &config.kept else { return handle };
-    let permissions = token_permissions::load(kept);
+    let permissions = warren_engine::state_dir::load(kept);
     let is_limited = permissions == TokenPermissions::Limited && !has_grants;
     if is_limited {
         logs::warn!(

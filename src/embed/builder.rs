@@ -10,27 +10,23 @@ use std::{
 };
 
 use libp2p::identity::{KeyType, Keypair};
-use warren_base::{errands, on_thread};
+use warren_base::{errands, files, limits::DISK_SILENCE, on_thread};
+use warren_engine::{
+    limits,
+    node::Node,
+    settings::{
+        Config, IdentitySource, Kept,
+        common::CommonSettings,
+        keep,
+        limits::{HISTORY_AGE_LEAST, MIN_KEEP_DISK_BYTES},
+        transports::everywhere,
+    },
+};
 use warren_history::limits::HISTORY_BYTES_MOST;
 use warren_model::{DiskKeep, Keep, features, identity};
 use warren_net::internal::transport::TransportSet;
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::setting_error, warren::ThreadExit};
-use crate::{
-    base::{files, limits::DISK_SILENCE},
-    engine::{
-        backup::places,
-        limits,
-        node::Node,
-        settings::{
-            Config, IdentitySource, Kept,
-            common::CommonSettings,
-            keep,
-            limits::{HISTORY_AGE_LEAST, MIN_KEEP_DISK_BYTES},
-            transports::everywhere,
-        },
-    },
-};
 
 /// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.
 ///
@@ -243,7 +239,7 @@ impl Builder {
             && let Some(kept) = &config.kept
         {
             // Record the path of the history for `warren backup`.
-            places::note(
+            warren_engine::backup::note(
                 kept,
                 &config.identity,
                 config.history.as_deref(),

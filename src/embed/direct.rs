@@ -8,19 +8,18 @@ use std::{
     task::{Context, Poll, ready},
     time::SystemTime,
 };
-use warren_rooms::RoomError;
 
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future::Boxed;
+use warren_engine::api::Refusal;
 use warren_model::{
     MessageId, Nick,
     event::{Direct, Event, MailState},
 };
-use warren_rooms::EventReader;
+use warren_rooms::{EventReader, RoomError};
 
 use super::{Error, ErrorKind, Result, Warren, message::time};
-use crate::engine::api::Refusal;
 
 /// A text that a peer has sent to this node only. The node has checked its signature.
 #[derive(Clone, Debug)]

@@ -2,12 +2,12 @@
 
 use std::{fmt, io};
 
+use warren_engine::{api::Refusal, settings::ConfigError, state_dir::NoKey};
 use warren_model::{MuteError, features::Feature, redaction::hide_secrets};
 use warren_private::PrivateError;
 use warren_rooms::RoomError;
 
 use super::Gap;
-use crate::engine::{api::Refusal, settings::ConfigError, state_dir::NoKey};
 
 /// The result of a call, with [`Error`] by default.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -16,15 +16,15 @@ use std::{
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
 use warren_base::{accounts::Account, bell::WhenWoken, delay::Delay, random};
-
-use super::reactor;
-use crate::engine::{
+use warren_engine::{
     api::Handle,
     limits::GOODBYE,
     node::{Node, StartFault},
     settings::Config,
     state_dir::{self, NoKey},
 };
+
+use super::reactor;
 
 /// Stack size of a node's thread. It equals that of a main thread, since debug builds need that much.
 const NODE_STACK_BYTES: usize = 8 * 1024 * 1024;

@@ -7,10 +7,10 @@
 use std::fmt;
 
 use smol::future::{self, Boxed};
+use warren_engine::api::{Handle, limits};
 use warren_model::{self as model, Content};
 
 use super::{Gap, Message};
-use crate::engine::api::{Handle, limits};
 
 /// Returns the message with its complete payload, or a gap if the payload cannot be fetched. A message without a large
 /// payload is returned unchanged.

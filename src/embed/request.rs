@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_engine::requests::{LONGEST_WAIT, Request, RequestError, check_length};
 use warren_model::features;
 use warren_tunnels::{Reason, Service};
 
 use super::{Error, ErrorKind, Result, Warren, stream::explain};
-use crate::engine::requests::{LONGEST_WAIT, Request, RequestError, check_length};
 
 impl Warren {
     /// Sends up to 1 MiB to a service of a peer, and returns the response, as `warren ask` does.

@@ -15,20 +15,13 @@ use std::{
 
 use libp2p::PeerId;
 use warren_base::delay::Delay;
+use warren_engine::api::{Command, Handle, Joined, Refusal, RoomClient, SentMessages, limits::SEND_BYTES};
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{self as model, Content, Data, PeerName, Role, features, roster_name::RosterName};
 use warren_private::PrivateError;
 use warren_rooms::{Earlier, Paging, RoomError, SendMode, limits::BATCH_MESSAGES};
 
-use super::{
-    Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
-    limits,
-};
-use crate::engine::api::{
-    Command, Handle, Refusal,
-    limits::SEND_BYTES,
-    typed::{Joined, SentMessages},
-};
+use super::{Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, large, limits};
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
 /// [leave](Self::leave) the room.

@@ -6,14 +6,11 @@
 use std::time::{Duration, SystemTime};
 
 use libp2p::PeerId;
+use warren_engine::api::{Command, Refusal, RemoveOptions, RosterAnswer, RosterChange, RosterCommand};
 use warren_model::{self as model, Nick, PeerName, features, invitation::terms::Terms};
 use warren_rooms::CodeRequest;
 
 use super::{Error, Invitation, Result, Room};
-use crate::engine::api::{
-    Command, Refusal,
-    roster::{RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
-};
 
 /// The list of who may read a private room, as far as this node knows, from [`Room::roster`].
 #[derive(Clone, Debug)]

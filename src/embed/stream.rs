@@ -19,6 +19,7 @@ use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 use warren_base::{delay::Delay, mutex::Mutex};
+use warren_engine::api::{Refusal, StreamService};
 use warren_model::{grantee::Grantee, limits::GRANTS};
 use warren_tunnels::{
     Call, Calls, Failure, OpenChannel, Reason, Service,
@@ -26,7 +27,6 @@ use warren_tunnels::{
 };
 
 use super::{Error, ErrorKind, Result, Room, Warren};
-use crate::engine::api::{Refusal, internal::StreamService};
 
 /// How long `connect` retries after a peer has denied a stream. If this node has just become a member of a
 /// private room, the peer may learn of that a moment later.

@@ -9,15 +9,15 @@ use std::{
 
 use async_channel::Receiver;
 use libp2p::{Multiaddr, PeerId};
-use warren_model::{self as model, Nick};
-use warren_net::internal::scope;
-
-use super::{Error, Result};
-use crate::engine::{
+use warren_engine::{
     api::{Command, Handle},
     requests::KeptStreams,
     settings::AddressError,
 };
+use warren_model::{self as model, Nick};
+use warren_net::internal::scope;
+
+use super::{Error, Result};
 
 /// A running node. Clones are cheap, and control the same node.
 ///

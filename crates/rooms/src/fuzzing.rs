@@ -2,6 +2,7 @@
 
 pub mod stored;
 
+pub use crate::outbox::fuzzing as outbox;
 use std::{
     sync::LazyLock,
     time::{Duration, Instant},

@@ -5,6 +5,7 @@
 //!
 //! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`.
 
+use warren_engine::settings::error::NotBuilt;
 use warren_model::features;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     spec::{Mode, Needs},
     table::{NodeOptions, PARSER, TABLE},
 };
-use crate::engine::settings::error::NotBuilt;
 
 /// Returns the grammar of `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {

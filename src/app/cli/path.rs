@@ -1,9 +1,8 @@
 //! Expands `~` in the paths that options and operands name.
 
-use crate::base::{
-    files::{expanded, os_text},
-    standard_streams::print_error,
-};
+use warren_base::files::{expanded, os_text};
+
+use crate::app::standard_streams::print_error;
 
 /// Expands a leading `~` to the home directory.
 ///

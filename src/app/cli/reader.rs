@@ -4,6 +4,7 @@
 //! module descends into subcommands, checks the result against the grammar, and adds hints to the errors.
 
 use argh::EarlyExit;
+use warren_base::files::os_text;
 use warren_model::{features, spelling::shortened};
 
 use super::{
@@ -12,7 +13,7 @@ use super::{
     help,
     spec::{Spec, Times},
 };
-use crate::{app::limits, base::files::os_text};
+use crate::app::limits;
 
 impl Grammar {
     /// Parses the words that follow the name of this subcommand, or of the program.

@@ -3,13 +3,13 @@
 //! The doc comments are the help texts. `spec.rs` explains the methods in a row, and `options.rs` interprets
 //! the table.
 
+use warren_engine::settings::common::CommonSettings;
 use warren_model::features;
 
 use super::{
     parser::{options, parser},
     spec::{Field, Mode, Spec, switch, value},
 };
-use crate::engine::settings::common::CommonSettings;
 
 options! {
     ["Common options"]

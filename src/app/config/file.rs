@@ -7,22 +7,21 @@ use std::{
 };
 
 use warren_base::{
+    files::os_text,
     store,
     text_input::{self, entries, without_comment},
+};
+use warren_engine::{
+    backup::OptionFiles,
+    settings::{ConfigError, rooms::named_rooms},
 };
 use warren_model::{Room, features, limits::ROOM_NAME_BYTES};
 
 use super::check;
-use crate::{
-    app::{
-        cli::{Line, Mode, NodeOptions, Values},
-        limits,
-    },
-    base::{files::os_text, standard_streams::print_error},
-    engine::{
-        backup::places::OptionFiles,
-        settings::{ConfigError, rooms::named_rooms},
-    },
+use crate::app::{
+    cli::{Line, Mode, NodeOptions, Values},
+    limits,
+    standard_streams::print_error,
 };
 
 /// The environment file of this process's service, if it was blank at the start. The service manager reads that file
@@ -226,7 +225,8 @@ fn check_single_line(mut options: NodeOptions) -> Result<(), String> {
     if features::WEB.is_built {
         // `web-host` needs `web`, which may be in another line or on the command line, so `true` pretends
         // that `web` is given. The check of all options reports if it is missing.
-        super::web_hosts(&std::mem::take(&mut options.web_host), true).map_err(|e| e.to_string())?;
+        warren_engine::settings::sites::web_hosts(&std::mem::take(&mut options.web_host), true)
+            .map_err(|e| e.to_string())?;
     }
     // Names of contacts cannot be resolved yet, since another line may say where the contacts are stored.
     let options = if features::PAIRING.is_built { super::names::remove_names(options) } else { options };

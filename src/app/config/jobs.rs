@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use warren_engine::settings::{ConfigError, jobs::TimeLimits};
 use warren_model::{features, spelling};
 
-use crate::{
-    app::cli::NodeOptions,
-    engine::settings::{ConfigError, jobs::TimeLimits},
-};
+use crate::app::cli::NodeOptions;
 
 /// The longest limit. Adding it to a time cannot overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);

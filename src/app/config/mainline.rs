@@ -1,13 +1,11 @@
 //! Validates `--mainline` and `--mainline-node`, the options for BitTorrent's mainline DHT.
 
 use warren_base::spelling;
+use warren_engine::settings::{ConfigError, at_most, mainline::MainlineConfig};
 use warren_model::features;
 use warren_net::internal::{connections::limits, server_name::ServerName};
 
-use crate::{
-    app::cli::NodeOptions,
-    engine::settings::{ConfigError, at_most, mainline::MainlineConfig},
-};
+use crate::app::cli::NodeOptions;
 
 /// Parses a value of `--mainline-node`. The port is required, because the DHT has no standard port.
 pub(crate) fn host(value: &str) -> Result<ServerName, ConfigError> {
@@ -21,52 +19,50 @@ pub(crate) fn host(value: &str) -> Result<ServerName, ConfigError> {
     }
 }
 
-impl MainlineConfig {
-    /// Validates the options. `--mainline-node` turns the DHT on too, and replaces the built-in entry nodes.
-    pub(crate) fn new(options: &NodeOptions) -> Result<Self, ConfigError> {
-        let mut config = Self::default();
-        if !features::MAINLINE.is_built {
-            return Ok(config);
-        }
-        at_most("mainline-node", options.mainline_node.len(), limits::MAINLINE_HOST_NAMES)?;
-        for value in &options.mainline_node {
-            config.hosts.push(host(value)?);
-        }
-        config.is_on = options.mainline || !config.hosts.is_empty();
-        let option = if config.hosts.is_empty() { "mainline" } else { "mainline-node" };
-        for (is_given, other) in [
-            (options.tcp_only, "tcp-only"),
-            (options.disable_udp, "disable-udp"),
-            (options.no_discovery, "no-discovery"),
-        ] {
-            if is_given && config.is_on {
-                return Err(ConfigError::Conflict(option, other));
-            }
-        }
-        if config.hosts.is_empty() {
-            // Use the built-in entry nodes. `off()` has them, although its DHT is turned off.
-            config.hosts = Self::off().hosts;
-        }
-        Ok(config)
+/// Validates the options. `--mainline-node` turns the DHT on too, and replaces the built-in entry nodes.
+pub(crate) fn mainline_config(options: &NodeOptions) -> Result<MainlineConfig, ConfigError> {
+    let mut config = MainlineConfig::default();
+    if !features::MAINLINE.is_built {
+        return Ok(config);
     }
+    at_most("mainline-node", options.mainline_node.len(), limits::MAINLINE_HOST_NAMES)?;
+    for value in &options.mainline_node {
+        config.hosts.push(host(value)?);
+    }
+    config.is_on = options.mainline || !config.hosts.is_empty();
+    let option = if config.hosts.is_empty() { "mainline" } else { "mainline-node" };
+    for (is_given, other) in [
+        (options.tcp_only, "tcp-only"),
+        (options.disable_udp, "disable-udp"),
+        (options.no_discovery, "no-discovery"),
+    ] {
+        if is_given && config.is_on {
+            return Err(ConfigError::Conflict(option, other));
+        }
+    }
+    if config.hosts.is_empty() {
+        // Use the built-in entry nodes. `off()` has them, although its DHT is turned off.
+        config.hosts = MainlineConfig::off().hosts;
+    }
+    Ok(config)
 }
 
 #[cfg(feature = "mainline")]
 #[cfg(test)]
 mod tests {
     use super::*;
+    use warren_engine::settings::mainline::MainlineConfig;
 
     fn of_nodes(values: &[&str]) -> Result<MainlineConfig, ConfigError> {
         let mainline_node = values.iter().map(|value| (*value).into()).collect();
-        MainlineConfig::new(&NodeOptions { mainline_node, ..NodeOptions::default() })
+        mainline_config(&NodeOptions { mainline_node, ..NodeOptions::default() })
     }
 
     #[test]
     fn named_hosts_turn_the_dht_on_and_replace_the_built_in_ones() {
         let off = of_nodes(&[]).expect("valid");
         assert_eq!((off.is_on, off.hosts.len()), (false, 3));
-        let on =
-            MainlineConfig::new(&NodeOptions { mainline: true, ..NodeOptions::default() }).expect("valid");
+        let on = mainline_config(&NodeOptions { mainline: true, ..NodeOptions::default() }).expect("valid");
         assert_eq!((on.is_on, on.hosts), (true, off.hosts));
         let values = ["dht.example.org:6881", "[2001:db8::1]:1"];
         let named = of_nodes(&values).expect("valid");
@@ -86,7 +82,7 @@ mod tests {
     fn the_dht_needs_udp_and_discovery() {
         let on = || NodeOptions { mainline: true, ..NodeOptions::default() };
         for options in [NodeOptions { tcp_only: true, ..on() }, NodeOptions { no_discovery: true, ..on() }] {
-            assert!(matches!(MainlineConfig::new(&options), Err(ConfigError::Conflict("mainline", _))));
+            assert!(matches!(mainline_config(&options), Err(ConfigError::Conflict("mainline", _))));
         }
     }
 }

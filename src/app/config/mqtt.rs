@@ -1,15 +1,13 @@
 //! Validates the options of the MQTT server, and reads the files that they name.
 
+use warren_engine::settings::{
+    ConfigError,
+    mqtt::{MqttConfig, MqttPaths, access::MqttFiles},
+    service,
+};
 use warren_model::{Room, features};
 
-use crate::{
-    app::cli::NodeOptions,
-    engine::settings::{
-        ConfigError,
-        mqtt::{MqttConfig, MqttPaths, access::MqttFiles},
-        service,
-    },
-};
+use crate::app::cli::NodeOptions;
 
 /// Returns the MQTT server's settings, or `None` without `--mqtt`, and its files with passwords, ACL and
 /// certificate.

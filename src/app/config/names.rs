@@ -4,25 +4,21 @@
 //! running node change.
 
 use libp2p::PeerId;
-use warren_base::store;
+use warren_base::{logs, store};
+use warren_engine::{
+    CONTACTS_FILE_BYTES, hub_of,
+    settings::{
+        Config, ConfigError, Kept, access,
+        contacts::{self, ContactList},
+        file_rule,
+        tunnels::{forward_rules, tunnel_config},
+    },
+};
 use warren_model::{features, grantee::rule_parts, leaf::HUB, spelling};
 use warren_tunnels::ForwardRule;
 
 use super::identity_source;
-use crate::{
-    app::cli::NodeOptions,
-    base::logs,
-    engine::{
-        contacts::CONTACTS_FILE_BYTES,
-        leaves::hub_of,
-        settings::{
-            Config, ConfigError, Kept, access,
-            contacts::{self, ContactList},
-            file_rule,
-            tunnels::{forward_rules, tunnel_config},
-        },
-    },
-};
+use crate::app::{cli::NodeOptions, config::config_of};
 
 /// Resolves the names with the stored contacts of the identity that the options select. A name that no
 /// contact ever had is an error.
@@ -30,7 +26,7 @@ pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<N
     if !has_names(&options) {
         return Ok(options);
     }
-    let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
+    let dir = options.state_dir.clone().map(warren_base::files::os_text::decode);
     let identity = identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
     let mut list = read_contacts(Kept::new(&identity, dir).as_ref());
     // A hub becomes a contact at its leaf's first start. The configuration in a device's system image uses
@@ -63,11 +59,11 @@ pub(super) fn remove_names(mut options: NodeOptions) -> NodeOptions {
 /// Returns the stored contacts of the node that a command would start for this user.
 pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
     let options = NodeOptions {
-        config: crate::engine::settings::state::user_file(),
+        config: warren_engine::settings::state::user_file(),
         state_dir,
         ..NodeOptions::default()
     };
-    read_contacts(Config::new(options).ok().and_then(|config| config.kept).as_ref())
+    read_contacts(config_of(options).ok().and_then(|config| config.kept).as_ref())
 }
 
 /// Resolves the names in `options` with `list`, and updates the settings in `config` that depend on them.

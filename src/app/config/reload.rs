@@ -5,6 +5,13 @@ mod permissions;
 
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
+use warren_base::files::os_text;
+use warren_engine::{
+    backup::OptionFiles,
+    settings::{
+        Config, ConfigError, ConfigSource, MqttFiles, OptionChanges, contacts::ContactList, source::Options,
+    },
+};
 use warren_model::{
     features,
     grantee::{Grantee, rule_parts},
@@ -12,16 +19,9 @@ use warren_model::{
 use warren_tunnels::Service;
 
 use super::{file, names};
-use crate::{
-    app::cli::{Needs, NodeOptions},
-    base::files::os_text,
-    engine::{
-        backup::places::OptionFiles,
-        settings::{
-            Config, ConfigError, ConfigSource, MqttFiles, OptionChanges, contacts::ContactList,
-            source::Options,
-        },
-    },
+use crate::app::{
+    cli::{Needs, NodeOptions},
+    config::read_config,
 };
 
 /// Whether this build has any option that gives a permission.
@@ -108,7 +108,7 @@ impl Options for ReadOptions {
         {
             return Err(ConfigError::Unrepeatable(file));
         }
-        let config = Config::read(self.given.clone(), self.is_default_file)?;
+        let config = read_config(self.given.clone(), self.is_default_file)?;
         // A file is empty while an editor writes it, or after its disk was full. Applying that would lift
         // restrictions such as `allow`, and leave rooms.
         if let Some(file) =

@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 
 use libp2p::{Multiaddr, identity::Keypair};
+use warren_engine::settings::{
+    IdentitySource, addresses::addresses, at_most, error::ConfigError, path, transports::everywhere,
+};
 use warren_model::identity;
 use warren_net::internal::{nat::limits, server_name::ServerName, transport::TransportSet};
 
 use super::{identity_source, number, stun_servers};
-use crate::{
-    app::cli,
-    engine::settings::{
-        IdentitySource, addresses::addresses, at_most, error::ConfigError, path, transports::everywhere,
-    },
-};
+use crate::app::cli;
 
 /// The validated options of `warren id`.
 #[derive(Debug)]

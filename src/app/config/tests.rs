@@ -2,9 +2,9 @@
 
 use warren_model::Room;
 
-use crate::{
-    app::cli::{Mode, NodeOptions, node_grammar},
-    engine::settings::Config,
+use crate::app::{
+    cli::{Mode, NodeOptions, node_grammar},
+    config::config_of,
 };
 
 const PEER: &str = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
@@ -14,7 +14,7 @@ fn read(option: &str, value: &str) -> Result<String, String> {
     let mode = if option.starts_with("circuit") { Mode::Relay } else { Mode::Run };
     let words = [format!("--{option}"), value.replace("PEER", PEER)];
     let given = node_grammar(mode).parse(&[&words[0], &words[1]]).map_err(|e| format!("{e:?}"))?;
-    let c = Config::new(NodeOptions::given(mode, &given.own)).map_err(|e| e.to_string())?;
+    let c = config_of(NodeOptions::given(mode, &given.own)).map_err(|e| e.to_string())?;
     let addresses =
         (c.bootstrap, c.listen, c.external, c.relays, c.stun_servers, c.mainline, c.web, c.metrics);
     let permissions = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);
@@ -86,7 +86,7 @@ fn a_host_name_in_a_file_finds_the_address_of_the_page_in_another_line() {
     let hosts = |text: &str| {
         warren_net::internal::fuzzing::with_file("conf", text.as_bytes(), |dir| {
             let config = Some(dir.join("conf").display().to_string());
-            let read = Config::new(NodeOptions { config, ..NodeOptions::new(Mode::Run) });
+            let read = config_of(NodeOptions { config, ..NodeOptions::new(Mode::Run) });
             read.map(|config| config.web_hosts.len()).map_err(|e| e.to_string())
         })
     };
@@ -103,7 +103,7 @@ fn a_host_name_in_a_file_finds_the_address_of_the_page_in_another_line() {
 #[test]
 fn the_public_stun_servers_have_one_name() {
     let stun_server = ["public", "public:1"].map(String::from).to_vec();
-    let config = Config::new(NodeOptions { stun_server, ..NodeOptions::default() }).expect("valid");
+    let config = config_of(NodeOptions { stun_server, ..NodeOptions::default() }).expect("valid");
     let names: Vec<_> = config.stun_servers.iter().map(ToString::to_string).collect();
     assert_eq!(names, ["stun.l.google.com:19302", "global.stun.twilio.com:3478", "public:1"]);
 }
@@ -113,6 +113,6 @@ fn the_public_stun_servers_have_one_name() {
 #[test]
 fn a_room_whose_name_begins_like_an_invitation_is_named_by_an_invitation() {
     let room = ["warren:den", "warren:warren:x"].map(String::from).to_vec();
-    let config = Config::new(NodeOptions { room, ..NodeOptions::default() }).expect("valid");
+    let config = config_of(NodeOptions { room, ..NodeOptions::default() }).expect("valid");
     assert_eq!(config.rooms.iter().map(Room::as_str).collect::<Vec<_>>(), ["den", "warren:x"]);
 }

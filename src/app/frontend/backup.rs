@@ -5,16 +5,14 @@
 
 use std::path::{Path, PathBuf};
 
+use warren_engine::{
+    backup::{CONFIGURATION, Contents},
+    logs,
+    settings::contacts::Grant,
+};
 use warren_model::grantee::Grantee;
 
 use super::json::Object;
-use crate::{
-    base::logs,
-    engine::{
-        backup::{CONFIGURATION, Contents},
-        settings::contacts::Grant,
-    },
-};
 
 /// Warning that a backup contains secrets. The caller supplies the subject of the sentence.
 pub(crate) const SECRET: &str =

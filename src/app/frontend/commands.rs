@@ -29,6 +29,7 @@ mod usage;
 use tinyjson::JsonValue;
 
 pub(crate) use self::row::Row;
+use warren_engine::api::{Answer, Command, Handle, Refusal};
 use warren_model::{Content, Room, features, redaction::excerpt};
 
 use self::table::TABLE;
@@ -38,10 +39,7 @@ use super::{
     limits::COMMAND_NAME_CHARS,
     privacy,
 };
-use crate::{
-    app::cli::{Grammar, Spec, Values},
-    engine::api::{Answer, Command, Handle, Refusal},
-};
+use crate::app::cli::{Grammar, Spec, Values};
 
 /// A parsed input line of a program, with the fields that its answer must echo.
 pub(crate) struct Parsed {

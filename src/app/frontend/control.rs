@@ -35,22 +35,18 @@ use warren_base::{
     delay::Delay,
     descriptors::Caller,
     faults::{FaultList, Kind, faults},
-    on_thread, store,
+    files,
+    limits::CONTROL_LOCK,
+    logs, on_thread, store,
     timeout::timeout,
 };
+use warren_engine::api::Handle;
 use warren_net::internal::transport::readiness::Polled;
 use warren_rooms::limits::MAX_CLIENTS;
 
 use self::{clients::Clients, slots::Capacity};
 use super::limits;
-use crate::{
-    base::{
-        files,
-        limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
-        logs,
-    },
-    engine::api::Handle,
-};
+use crate::app::limits::CONTROL_LOCK_TRIES;
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle
 /// node.
@@ -289,8 +285,9 @@ fn lock(dir: &Path) -> Option<fs::File> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     #[test]
     fn it_is_private_and_is_removed_with_its_node() {

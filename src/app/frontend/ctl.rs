@@ -61,7 +61,7 @@ pub(crate) use self::{
     },
     wake::wake_device,
 };
-pub(crate) use crate::base::spawn::Spawn;
+pub(crate) use crate::app::spawn::Spawn;
 
 use std::{
     fs, io,
@@ -72,6 +72,7 @@ use std::{
 
 use libp2p::Multiaddr;
 use tinyjson::JsonValue;
+use warren_engine::settings::AddressError;
 use warren_model::{
     InvitationError, NameError, PeerNameError, Role, Room, features, invitation::terms::Terms,
     roster_name::RosterName, spelling,
@@ -91,10 +92,9 @@ use super::{
     text::one_line,
     users::User,
 };
-use crate::{
-    app::cli::Invite,
-    base::standard_streams::{print_error, write},
-    engine::settings::AddressError,
+use crate::app::{
+    cli::Invite,
+    standard_streams::{print_error, write},
 };
 
 /// An error with which a client subcommand exits.

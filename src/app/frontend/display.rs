@@ -451,6 +451,10 @@ fn or_none(text: String) -> String {
 mod tests {
     use std::time::{Duration, Instant};
 
+    use warren_engine::{
+        api::{Answer, Diagnosis, MainlineStatus},
+        settings::OptionChanges,
+    };
     use warren_model::{event::WhoAmI, metrics::Stats};
     use warren_net::internal::{
         named_hosts::{Health, HostError, HostKind},
@@ -459,13 +463,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{
-        app::frontend::commands::{self, AnswerContext},
-        engine::{
-            api::{Answer, Diagnosis, MainlineStatus},
-            settings::OptionChanges,
-        },
-    };
+    use crate::app::frontend::commands::{self, AnswerContext};
 
     /// Formats an answer by way of the JSON that the node writes.
     fn formatted(name: &str, sent: Answer) -> String {

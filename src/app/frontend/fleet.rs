@@ -6,15 +6,12 @@
 use std::{os::fd::OwnedFd, sync::Arc};
 
 use smol::{Executor, Task, future};
-use warren_base::optional::run_if;
+use warren_base::{logs, optional::run_if};
+use warren_engine::api::{Command, Handle, TunnelCommand};
 use warren_model::features::PAIRING;
 use warren_tunnels::{Call, Service};
 
 use super::{control, metrics};
-use crate::{
-    base::logs,
-    engine::api::{Command, Handle, TunnelCommand},
-};
 
 /// Maximum number of operator connections. Each costs as much as a client of the control socket.
 const FLEET_CLIENTS: usize = 8;

@@ -6,6 +6,8 @@
 //! inputs as seeds.
 
 use tinyjson::JsonValue;
+use warren_base::files::os_text;
+use warren_engine::api::Command;
 use warren_model::{Collector, redaction::hide_secrets};
 use warren_net::internal::fuzzing::{parsed, round_trip, texts, with_file};
 
@@ -16,7 +18,6 @@ use super::{
     limits::JSON_DEPTH,
     terminal::parse::{self, ParsedLine},
 };
-use crate::{base::files::os_text, engine::api::Command};
 
 /// An invitation to a private room that does not exist.
 pub(crate) const INVITATION: &str = "warren:family?p&a=BH8AAAEGEAWlAycAJQgCEiEDPF04j2LHo0dyT8dxwR8xB1opkJkNIiZTqYLp0wlzmII\

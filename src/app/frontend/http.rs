@@ -26,12 +26,11 @@ use smol::{Executor, Task, future};
 
 pub use self::message::take_request;
 pub(crate) use self::message::{Request, Response};
-use warren_base::{delay::Delay, descriptors::Caller, task, timeout::timeout_or};
+use warren_base::{delay::Delay, descriptors::Caller, logs, task, timeout::timeout_or};
 use warren_net::internal::transport::tcp;
 use warren_tunnels::local_ports::GuardedSocket;
 
 use super::limits;
-use crate::base::logs;
 
 /// How long a request's head may take from its first byte to its last.
 const HTTP_HEAD_TIME: Duration = Duration::from_secs(5);

@@ -10,12 +10,11 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 use libp2p::identity::Keypair;
 use smol::Executor;
 use warren_base::faults::FaultList;
-use warren_net::internal::transport::handshakes::Handshakes;
-
-use crate::engine::{
+use warren_engine::{
     api::Handle,
     settings::{Config, MqttConfig, MqttFiles, sites::WebHost},
 };
+use warren_net::internal::transport::handshakes::Handshakes;
 
 /// Stands in for each server. It has no values, so binding always fails.
 pub(crate) enum NoServer {}

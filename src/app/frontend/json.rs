@@ -39,6 +39,7 @@ pub(crate) use self::{
     upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
 };
 use warren_base::base64;
+use warren_engine::api::{Answer, DeviceRole, PeerInfo, Refusal, RoomLinks, Storage, describe_throttling};
 use warren_model::{
     Content, Invitation, Message, Nick, Room,
     cursor::Cursor,
@@ -53,12 +54,7 @@ use warren_net::internal::nat::{
 };
 use warren_rooms::RoomInfo;
 
-use crate::{
-    app::nat_report::NatReport,
-    engine::api::{
-        Answer, PeerInfo, Refusal, RoomLinks, Storage, devices::DeviceRole, route::describe_throttling,
-    },
-};
+use crate::app::nat_report::NatReport;
 
 /// The error for a line that is not a valid command.
 #[derive(Debug)]

@@ -15,6 +15,10 @@ use std::{
 use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 use warren_base::{delay::Delay, text_input::NOT_TEXT};
+use warren_engine::api::{
+    Answer, Command, FileCommand, Handle, Part, Refusal,
+    limits::{SEND_BYTES, SENDS},
+};
 use warren_model::{event::Event, features};
 use warren_rooms::{EventReader, Item};
 
@@ -24,10 +28,6 @@ use super::{
     json::{self, BadLine},
     limits, privacy,
     stdio::{Line, Lines, Output},
-};
-use crate::engine::api::{
-    Answer, Command, FileCommand, Handle, Part, Refusal,
-    limits::{SEND_BYTES, SENDS},
 };
 
 /// An answer to write, in the order of the commands.

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use warren_engine::api::limits::PART_BYTES;
 use warren_history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES, HISTORY_SYNC_BYTES};
 use warren_model::limits::{CURSOR_CHARS, ENVELOPE_BYTES, TEXT_BYTES};
-
-use crate::engine::api::limits::PART_BYTES;
 
 /// Maximum size of the member page's HTML file. Each response holds a copy of the file in memory. The limit
 /// is several times the file's actual size.

@@ -16,16 +16,13 @@ use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 use smol::Executor;
 
 pub(crate) use self::fleet::serve_operator;
-use warren_base::timeout::timeout;
+use warren_base::{logs, timeout::timeout};
+use warren_engine::api::{Handle, Snapshot};
 use warren_model::features;
 
 use super::{
     http::{HttpServer, Outcome, Request, Response},
     limits,
-};
-use crate::{
-    base::logs,
-    engine::api::{Handle, Snapshot},
 };
 
 /// The listening server.

@@ -58,6 +58,10 @@ use warren_base::{
     faults::{Kind, faults},
     memory,
 };
+use warren_engine::{
+    api::Handle,
+    settings::{MqttConfig, MqttFiles},
+};
 use warren_net::internal::transport::ServerConfig;
 use warren_tunnels::local_ports::GuardedSocket;
 
@@ -65,10 +69,6 @@ use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
 };
 use super::limits;
-use crate::engine::{
-    api::Handle,
-    settings::{MqttConfig, MqttFiles},
-};
 
 /// An MQTT server that is bound to its address, but does not accept clients yet.
 pub(crate) struct MqttServer {

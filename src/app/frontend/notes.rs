@@ -1,16 +1,12 @@
 //! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
 //! a private room's roster. All frontends show them unchanged.
 
+use warren_engine::api::{
+    DroppedCommands, Holder, IssuedInvitation, LeafAccess, OtherRoom, Removal, RemovalEffects, RosterAnswer,
+    RosterChange,
+};
 use warren_model::{Nick, Role, invitation::terms::InvitationId};
 use warren_private::{Device, OpenInvitation, Roster};
-
-use crate::engine::api::{
-    Holder,
-    roster::{
-        DroppedCommands, IssuedInvitation, LeafAccess, OtherRoom, Removal, RemovalEffects, RosterAnswer,
-        RosterChange,
-    },
-};
 
 /// The note for an ephemeral invitation.
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";

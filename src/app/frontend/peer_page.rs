@@ -10,11 +10,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::files;
+use warren_engine::api::Handle;
 use warren_model::{Invitation, Role};
 use warren_net::internal::transport;
 
 use super::{json, limits};
-use crate::{base::files, engine::api::Handle};
 
 /// Maximum number of URLs that are printed for a page that listens on all interfaces.
 const WEB_URLS: usize = 4;

@@ -2,10 +2,10 @@
 //! invitation. [`json`](super::json) cannot write them, since it sees only the event or the answer.
 
 use tinyjson::JsonValue;
+use warren_engine::api::{Answer, Handle, Refusal};
 use warren_model::{Room, event::Event, features};
 
 use super::{json::Object, peer_page};
-use crate::engine::api::{Answer, Handle, Refusal};
 
 /// Adds the fields for `event` to `lines`, which are its JSON encoding.
 pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {

@@ -21,6 +21,10 @@ use smol::future::or;
 use socket2::Socket;
 use tinyjson::JsonValue;
 use warren_base::{delay::Delay, memory, mutex::Mutex, optional::run_if};
+use warren_engine::{
+    api::{Handle, Refusal},
+    requests::{Framed, KeptStreams, LONGEST_WAIT, Request, RequestError, check_length},
+};
 use warren_model::{
     PeerName,
     features::{EXEC, REQUESTS},
@@ -30,10 +34,6 @@ use warren_tunnels::Service;
 
 use self::{any::Rotation, workers::Workers};
 use super::json::{self, Object, Reading};
-use crate::engine::{
-    api::{Handle, Refusal},
-    requests::{KeptStreams, LONGEST_WAIT, Request, RequestError, check_length, framed::Framed},
-};
 
 /// A request of up to this size is small. A larger one waits while the node is short of memory, and is sent only to a
 /// device that holds a worker for it.

@@ -23,16 +23,14 @@ use rustix::{
 use warren_base::{
     delay::Delay,
     errands::Errands,
+    limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
     text_input::{Splitter, as_text},
 };
 use warren_model::features;
 use warren_net::internal::transport::readiness::Polled;
 
 use super::limits;
-use crate::base::{
-    limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
-    standard_streams,
-};
+use crate::app::standard_streams;
 
 /// Bytes of an overlong line that unthrottled input skips between two pauses: some milliseconds of work.
 const LINE_SKIP_BURST_BYTES: usize = 8 * 1024 * 1024;

@@ -45,6 +45,7 @@ pub(crate) use self::{
     pipe::Pipe,
 };
 use warren_base::{delay::Delay, optional::run_if};
+use warren_engine::api::{Answer, ClientTask, Command, FileCommand, Handle, MailCommand, Refusal};
 use warren_model::{
     Room,
     features::{EDITOR, HAS_ATTACHING, PRIVATE, ROOMS},
@@ -58,10 +59,7 @@ use super::{
     stdio::{Lines, Output},
     text,
 };
-use crate::{
-    base::limits::SILENT_WAIT,
-    engine::api::{Answer, ClientTask, Command, FileCommand, Handle, MailCommand, Refusal},
-};
+use crate::app::limits::SILENT_WAIT;
 
 /// Delay after the start before a terminal explains why no peer is there. Peers need a few seconds to find
 /// each other.

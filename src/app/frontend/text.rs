@@ -1,7 +1,7 @@
 //! Formats peers, rooms and messages as text for people.
 //!
 //! The functions take plain strings, because the terminal has events as values of
-//! [`api`](crate::engine::api), while the other callers have JSON. An unknown nickname is passed as an empty
+//! [`api`](warren_engine::api), while the other callers have JSON. An unknown nickname is passed as an empty
 //! string.
 
 use std::fmt::Display;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::base::files;
+use warren_base::files;
 
 /// An entry of `/etc/passwd`.
 #[derive(Debug, PartialEq, Eq)]

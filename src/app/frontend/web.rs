@@ -32,6 +32,7 @@ use smol::Executor;
 #[cfg(any(test, feature = "internal"))]
 pub use self::socket::{Frames, Next};
 use warren_base::{base64, faults::FaultList, task};
+use warren_engine::{api::Handle, logs, settings::sites::WebHost};
 use warren_model::{event::WhoAmI, features};
 use warren_net::internal::transport::{handover::BEHIND_PROXY, handshakes::Handshakes};
 
@@ -40,10 +41,6 @@ use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
     limits,
     peer_page::{PeerPage, external_addrs},
-};
-use crate::{
-    base::logs,
-    engine::{api::Handle, settings::sites::WebHost},
 };
 
 /// Expands to a web app manifest, with which a phone can put a page on its home screen.

@@ -3,7 +3,8 @@
 //! The functions come in pairs. The first parses an input, and returns whether it was accepted. The second,
 //! named in the plural, returns valid inputs as seeds.
 
-use warren_base::base64;
+use warren_base::{base64, files::os_text};
+use warren_engine::settings::sites::web_hosts;
 use warren_model::{
     Invitation, Nick, Pattern, PeerName, Permission, Port, Room, Subject, code::Code, cursor::Cursor,
     grantee::Grantee, redaction::hide_secrets, spelling, words::Words,
@@ -16,14 +17,10 @@ use warren_net::internal::{
 use warren_rooms::Bookmark;
 use warren_tunnels::Service;
 
-use crate::{
-    app::{
-        cli::{self, Mode, NodeOptions, Publish, Ssh},
-        config::file::{ConfigFile, room_file},
-        frontend::{commands, fuzzing::INVITATION},
-    },
-    base::files::os_text,
-    engine::settings::sites::web_hosts,
+use crate::app::{
+    cli::{self, Mode, NodeOptions, Publish, Ssh},
+    config::file::{ConfigFile, room_file},
+    frontend::{commands, fuzzing::INVITATION},
 };
 
 /// Parses the input as a command line whose words are separated by spaces.

@@ -5,14 +5,12 @@
 
 use std::net::Ipv4Addr;
 
-use warren_base::memory::machine::Machine;
+use warren_base::{files::mounts::MountTable, memory::machine::Machine};
 use warren_net::internal::{
     connections::address_book::file,
     fuzzing::{round_trip, script, texts},
     transport::{Unsecured, nat64, proxy},
 };
-
-use crate::base::files::mounts::MountTable;
 
 /// Reads the input as `https_proxy`, as a host, as `no_proxy`, and as the answer to CONNECT. Asserts that
 /// none of them can inject a header line into a request.

@@ -11,7 +11,8 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Transport as _, core::transport::ListenerId, identity::Keypair};
 use smol::Executor;
-use warren_base::{task, timeout::timeout};
+use warren_base::{logs, task, timeout::timeout};
+use warren_engine::api::remedy;
 use warren_net::internal::{
     named_hosts::NamedHost,
     nat::{
@@ -33,7 +34,7 @@ use warren_net::internal::{
 };
 
 use super::NatReport;
-use crate::{app::config::subcommands::NatConfig, base::logs, engine::api::advice::remedy};
+use crate::app::config::subcommands::NatConfig;
 
 /// How long `warren nat` may take. The tests of NAT filtering take 2.5 s.
 const NAT_REPORT: Duration = Duration::from_secs(6);

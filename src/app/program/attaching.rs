@@ -11,24 +11,22 @@ use std::{
 
 use smol::future;
 use warren_base::{on_thread, store};
+use warren_engine::settings::{
+    Config, ControlSocket, IdentitySource,
+    name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+    service::control_dirs,
+};
 use warren_model::identity;
 
 use super::Fault;
-use crate::{
-    app::{
-        cli::{Needs, NodeOptions},
-        config::{file, reload::ReadOptions},
-        frontend::{
-            ctl::sockets::other_node::{self, OtherNode},
-            terminal::{self, Attached},
-        },
+use crate::app::{
+    cli::{Needs, NodeOptions},
+    config::{file, reload::ReadOptions},
+    frontend::{
+        ctl::sockets::other_node::{self, OtherNode},
+        terminal::{self, Attached},
     },
-    base::standard_streams::{print_error, waiting},
-    engine::settings::{
-        Config, ControlSocket, IdentitySource,
-        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
-        service::control_dirs,
-    },
+    standard_streams::{print_error, waiting},
 };
 
 /// The options that still have an effect when attaching: they locate the node, or name rooms to join.

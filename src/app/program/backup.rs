@@ -11,32 +11,31 @@ use std::{
 };
 
 use rustix::fs::{Advice, Mode};
-use warren_base::store;
+use warren_base::{
+    files::{durable, os_text},
+    store,
+};
+use warren_engine::{
+    Registry, Uplink,
+    backup::{self, Contents, Destination, Source, cannot},
+    files,
+    logs::{self, LogConfig},
+    node::{Remembered, paired_rooms},
+    settings::{self, ConfigError, Kept, name_notes::SERVICE_STATE_DIRS, path},
+};
 use warren_model::{features, identity};
 use warren_tunnels::ForwardRule;
 
 use super::Fault;
-use crate::{
-    app::{
-        cli::{self, NodeOptions},
-        config::{file, reload::ReadOptions},
-        frontend::{
-            backup::{SECRET, json, text},
-            ctl,
-            mqtt::SessionFile,
-        },
+use crate::app::{
+    cli::{self, NodeOptions},
+    config::{config_of, file, reload::ReadOptions},
+    frontend::{
+        backup::{SECRET, json, text},
+        ctl,
+        mqtt::SessionFile,
     },
-    base::{
-        files::{self, durable, os_text},
-        logs::{self, LogConfig},
-        standard_streams::{print, print_error},
-    },
-    engine::{
-        backup::{self, Contents, Destination, Source, cannot},
-        leaves::{Registry, Uplink},
-        node::{paired_rooms, remembered::Remembered},
-        settings::{self, Config, ConfigError, Kept, name_notes::SERVICE_STATE_DIRS, path},
-    },
+    standard_streams::{print, print_error},
 };
 
 /// Implements `warren backup`.
@@ -286,7 +285,7 @@ struct ConfiguredPaths {
 
 fn configured_paths() -> Result<ConfiguredPaths, Fault> {
     let Some(file) = settings::user_file() else { return Ok(ConfiguredPaths::default()) };
-    let file_config = Config::new(NodeOptions { config: Some(file), ..NodeOptions::default() })?;
+    let file_config = config_of(NodeOptions { config: Some(file), ..NodeOptions::default() })?;
     let options = &ReadOptions::of(&file_config.source).all;
     Ok(ConfiguredPaths {
         identity: options.identity.clone(),

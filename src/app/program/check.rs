@@ -14,7 +14,16 @@ use std::{
 };
 
 use rustix::{fs::Access, io::Errno};
-use warren_base::{errands, store};
+use warren_base::{
+    errands,
+    files::{durable::dir_of, mounts::Mount, os_text},
+    limits::DISK_SILENCE,
+    store,
+};
+use warren_engine::{
+    settings::{Config, ControlSocket, IdentitySource, Kept},
+    state_dir,
+};
 use warren_history::check_keep;
 use warren_model::{
     Timestamp, features,
@@ -22,18 +31,7 @@ use warren_model::{
 };
 
 use super::Fault;
-use crate::{
-    app::config::reload::ReadOptions,
-    base::{
-        files::{durable::dir_of, mounts::Mount, os_text},
-        limits::DISK_SILENCE,
-        standard_streams::print_error,
-    },
-    engine::{
-        settings::{Config, ControlSocket, IdentitySource, Kept},
-        state_dir,
-    },
-};
+use crate::app::{config::reload::ReadOptions, standard_streams::print_error};
 
 /// How messages refer to a directory for received files.
 const INBOX: &str = "the directory for received files";

@@ -11,8 +11,17 @@ use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle,
 
 use smol::future;
 
+use crate::app::config::{config_of, mainline::mainline_config};
+
 pub(crate) use super::shared::SPAWN;
-use warren_base::{mutex::Mutex, on_thread};
+use warren_base::{limits::CONTROL_LOCK, mutex::Mutex, on_thread};
+use warren_engine::{
+    api::Handle,
+    error_stream::detach_errors,
+    limits, logs,
+    settings::{Config, IdentitySource, user_file},
+    state_dir::{self, NoKey},
+};
 use warren_model::{
     features::{self, Feature},
     identity,
@@ -35,21 +44,10 @@ use crate::{
             },
             jobs,
         },
-    },
-    base::{
-        error_stream::detach_errors,
-        limits::CONTROL_LOCK,
-        logs,
         signals::Signals,
         standard_streams::{print, print_error},
     },
     embed::Host,
-    engine::{
-        api::Handle,
-        limits,
-        settings::{Config, IdentitySource, MainlineConfig, user_file},
-        state_dir::{self, NoKey},
-    },
 };
 
 /// The node with the user's identity that runs in this process, and its thread. [`finish`] stops it, since a
@@ -213,7 +211,7 @@ fn finish(result: Result<(), CtlError>) -> Result<(), Fault> {
 fn node_options(mainline: bool, nodes: &[String]) -> Result<cli::NodeOptions, CtlError> {
     let options = cli::NodeOptions { mainline, mainline_node: nodes.to_vec(), ..cli::NodeOptions::default() };
     options.check_built().map_err(|e| CtlError::Usage(e.to_string()))?;
-    MainlineConfig::new(&options).map_err(|e| CtlError::Usage(e.to_string()))?;
+    mainline_config(&options).map_err(|e| CtlError::Usage(e.to_string()))?;
     Ok(options)
 }
 
@@ -301,7 +299,7 @@ fn configure(args: cli::NodeOptions, has_user_identity: bool) -> Result<Config, 
         state_dir: ctl::sockets::state_dir(),
         ..args
     };
-    let mut config = Config::new(args).map_err(|e| e.to_string())?;
+    let mut config = config_of(args).map_err(|e| e.to_string())?;
     if has_user_identity {
         other_node::check(&config).map_err(|other| other.to_string())?;
     }

@@ -1,12 +1,9 @@
 //! Refuses options that are valid by themselves, but that the other options leave without effect.
 
 use warren_base::spelling;
+use warren_engine::settings::{Config, ConfigError};
 
-use crate::{
-    app::config::reload::ReadOptions,
-    base::standard_streams::print_error,
-    engine::settings::{Config, ConfigError},
-};
+use crate::app::{config::reload::ReadOptions, standard_streams::print_error};
 
 /// Checks the configuration of a node that is about to start, or of `--check`.
 pub(super) fn check(config: &Config) -> Result<(), ConfigError> {

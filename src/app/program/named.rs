@@ -11,12 +11,12 @@ use warren_base::{
     backoff::Backoff,
     delay::Delay,
     faults::{FaultList, Kind, faults},
+    logs,
     mutex::Mutex,
     on_thread,
 };
+use warren_engine::api::Handle;
 use warren_model::limits::{NAMED_RETRY_FIRST, NAMED_RETRY_MOST};
-
-use crate::{base::logs, engine::api::Handle};
 
 /// Delays between attempts to open a socket.
 const RETRY: Backoff = Backoff { first: NAMED_RETRY_FIRST, most: NAMED_RETRY_MOST };

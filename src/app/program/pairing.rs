@@ -12,17 +12,15 @@ use std::{
 
 use smol::future;
 use warren_base::on_thread;
+use warren_engine::settings::IdentitySource;
 
 use super::{Fault, configure, node};
-use crate::{
-    app::{
-        cli::{NodeOptions, Pair},
-        frontend::{
-            control,
-            ctl::{self, CtlError, sockets::other_node},
-        },
+use crate::app::{
+    cli::{NodeOptions, Pair},
+    frontend::{
+        control,
+        ctl::{self, CtlError, sockets::other_node},
     },
-    engine::settings::IdentitySource,
 };
 
 /// Implements `warren pair`. `trim` returns freed memory to the system.

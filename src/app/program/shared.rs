@@ -16,16 +16,13 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
-use warren_base::{mutex::Mutex, store};
-
-use crate::{
-    app::frontend::ctl::Spawn,
-    base::files,
-    engine::{
-        limits,
-        settings::{Config, IdentitySource},
-    },
+use warren_base::{files, mutex::Mutex, store};
+use warren_engine::{
+    limits,
+    settings::{Config, IdentitySource},
 };
+
+use crate::app::frontend::ctl::Spawn;
 
 /// The environment variable that makes `warren forward` run the shared node. The node's standard input and
 /// output are a socket whose other end belongs to the command that started it.

@@ -14,13 +14,14 @@ use std::{
 };
 
 use socket2::{Domain, SockAddr, Socket, Type};
-use warren_base::{delay::Delay, faults::FaultList, on_thread};
+use warren_base::{delay::Delay, faults::FaultList, logs, on_thread};
+use warren_engine::{
+    api::{Command, Handle},
+    error_stream::flush_errors,
+};
 
 use super::Fault;
-use crate::{
-    base::{error_stream::flush_errors, logs, standard_streams::print_error},
-    engine::api::{Command, Handle},
-};
+use crate::app::standard_streams::print_error;
 
 /// How long a node may take to exit after a signal. Even with the time for a last error message, this is
 /// within the 10 s that `docker stop` allows.

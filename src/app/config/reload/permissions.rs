@@ -7,22 +7,22 @@
 use std::{fs, io::ErrorKind};
 
 use libp2p::PeerId;
-use warren_base::text_input;
+use warren_base::{
+    files::{self, os_text},
+    text_input,
+};
+use warren_engine::settings::{
+    ConfigError, MqttFiles, access,
+    contacts::ContactList,
+    file_rule,
+    tunnels::{forward_rules, tunnel_config},
+};
 
 use super::ReadOptions;
-use crate::{
-    app::{
-        cli::NodeOptions,
-        config::{file, names::replace_names, without_rooms},
-        limits::CONFIG_FILE_BYTES,
-    },
-    base::files::{self, os_text},
-    engine::settings::{
-        ConfigError, MqttFiles, access,
-        contacts::ContactList,
-        file_rule,
-        tunnels::{forward_rules, tunnel_config},
-    },
+use crate::app::{
+    cli::NodeOptions,
+    config::{file, names::replace_names, without_rooms},
+    limits::CONFIG_FILE_BYTES,
 };
 
 /// Reads the configuration file, whatever its lines are like. A deleted file counts as empty. Returns `None` if

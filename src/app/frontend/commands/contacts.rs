@@ -4,24 +4,22 @@
 
 use std::time::Duration;
 
+use warren_engine::{
+    api::{Command, ContactCommand},
+    settings::contacts,
+};
 use warren_model::{Permission, spelling};
 
 use super::{
     row::{Row, command, operand, option, switch, variant_of},
     session::YES,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::View,
-            json::{BadLine, Fields, Reading, quote},
-            text,
-        },
-    },
-    engine::{
-        api::{Command, ContactCommand},
-        settings::contacts,
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::View,
+        json::{BadLine, Fields, Reading, quote},
+        text,
     },
 };
 

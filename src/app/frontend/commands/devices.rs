@@ -4,19 +4,17 @@
 //! overdue after more than 15 minutes offline.
 
 use tinyjson::JsonValue;
+use warren_engine::api::{BoardCommand, Command};
 use warren_model::features;
 
 use super::row::{Row, command, operand, switch, variant_of};
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::View,
-            json::{self, Reading},
-            local_time, text,
-        },
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::View,
+        json::{self, Reading},
+        local_time, text,
     },
-    engine::api::{Command, boards::BoardCommand},
 };
 
 const ROOM: Spec =

@@ -1,12 +1,10 @@
 //! Defines the JSON commands behind `warren forward`, `forward --save` and `forward --undo`.
 
+use warren_engine::api::{Command, ForwardCommand};
 use warren_tunnels::{Audience, ForwardEnds, LanService};
 
 use super::row::{Row, command};
-use crate::{
-    app::frontend::json::{BadLine, Fields},
-    engine::api::{Command, ForwardCommand},
-};
+use crate::app::frontend::json::{BadLine, Fields};
 
 pub(super) const LIST: Row = command("forwards", |_| Ok(Command::Tunnel(ForwardCommand::List.into())));
 

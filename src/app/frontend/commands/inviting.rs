@@ -1,5 +1,6 @@
 //! Parses the commands that create invitations to a room, and defines the commands that revoke one.
 
+use warren_engine::api::{Command, RosterCommand};
 use warren_model::{
     Invitation, Role,
     event::if_private,
@@ -13,12 +14,9 @@ use super::{
     row::{Row, command, operand, option, switch, variant_of},
     session::YES,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::json::{BadLine, Fields, Reading, quote},
-    },
-    engine::api::{Command, roster::RosterCommand},
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::json::{BadLine, Fields, Reading, quote},
 };
 
 pub(super) const ONCE_OPTION: Spec = switch("once", "").json_field("once").in_chat();

@@ -4,12 +4,10 @@
 //! `read`. `save` writes an attachment to disk, and `download` reads a received file.
 
 use warren_base::base64;
+use warren_engine::api::{ClientTask, Command, Part, Upload};
 use warren_model::{Data, large::Large};
 
-use crate::{
-    app::frontend::json::{BadLine, Fields},
-    engine::api::{ClientTask, Command, Part, Upload},
-};
+use crate::app::frontend::json::{BadLine, Fields};
 
 /// Builds `send_large`, which begins the upload of a payload of `size` bytes.
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {

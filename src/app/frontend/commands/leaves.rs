@@ -1,6 +1,7 @@
 //! Defines the commands that manage leaves, and formats their answers.
 
 use tinyjson::JsonValue;
+use warren_engine::api::{Command, RosterCommand};
 use warren_model::event::if_private;
 
 use super::{
@@ -8,15 +9,12 @@ use super::{
     row::{Row, command, operand, option, switch},
     session::YES,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec},
-        frontend::{
-            display::View,
-            json::{self, BadLine, Fields, Reading},
-        },
+use crate::app::{
+    cli::{Group, Spec},
+    frontend::{
+        display::View,
+        json::{self, BadLine, Fields, Reading},
     },
-    engine::api::{Command, roster::RosterCommand},
 };
 
 pub(super) const KEEP_INVITATION: Spec =

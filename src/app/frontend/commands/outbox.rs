@@ -1,17 +1,15 @@
 //! Defines the commands `outbox` and `unsend`.
 
 use tinyjson::JsonValue;
+use warren_engine::api::Command;
 
 use super::row::{Row, command};
-use crate::{
-    app::{
-        cli::Group,
-        frontend::{
-            json::{BadLine, Reading, quote},
-            text,
-        },
+use crate::app::{
+    cli::Group,
+    frontend::{
+        json::{BadLine, Reading, quote},
+        text,
     },
-    engine::api::Command,
 };
 
 pub(super) const OUTBOX: Row = command("outbox", |_| Ok(Command::Outbox))

@@ -5,21 +5,19 @@
 
 use std::time::Duration;
 
+use warren_engine::{
+    api::{Command, PairRequest},
+    node::PAIRING_PERMISSIONS,
+    settings::contacts,
+};
 use warren_model::spelling;
 
 use super::{AnswerContext, named};
-use crate::{
-    app::{
-        cli::Pair,
-        frontend::{
-            display::View,
-            json::{BadLine, Fields, Object, Reading, quote},
-        },
-    },
-    engine::{
-        api::{Command, PairRequest},
-        node::limits::PAIRING_PERMISSIONS,
-        settings::contacts,
+use crate::app::{
+    cli::Pair,
+    frontend::{
+        display::View,
+        json::{BadLine, Fields, Object, Reading, quote},
     },
 };
 

@@ -4,16 +4,15 @@
 
 use std::time::Duration;
 
+use warren_engine::api::{Command, limits::PING_WAIT_MOST};
+
 use super::row::{Row, command, operand, option};
-use crate::{
-    app::{
-        cli::Group,
-        frontend::{
-            display::{self, View},
-            json::{BadLine, Fields, Reading},
-        },
+use crate::app::{
+    cli::Group,
+    frontend::{
+        display::{self, View},
+        json::{BadLine, Fields, Reading},
     },
-    engine::api::{Command, limits::PING_WAIT_MOST},
 };
 
 pub(super) const PING: Row = command("ping", build)

@@ -3,6 +3,7 @@
 //! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
 //! default is the latest message. The `TYPED_` rows are the forms for a chat.
 
+use warren_engine::api::Command;
 use warren_model::{
     MessageRef,
     features::{self, HISTORY},
@@ -13,16 +14,13 @@ use super::{
     row::{Row, command, operand, option, variant_of},
     usage::first_word,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::View,
-            json::{BadLine, Fields, Reading, quote},
-            text::one_line,
-        },
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::View,
+        json::{BadLine, Fields, Reading, quote},
+        text::one_line,
     },
-    engine::api::Command,
 };
 
 const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");

@@ -1,6 +1,7 @@
 //! Defines the commands that list or change a roster, and formats their answers.
 
 use tinyjson::JsonValue;
+use warren_engine::api::{Command, Recovery, RemoveOptions, RosterCommand};
 use warren_model::{
     PeerName,
     event::if_private,
@@ -14,18 +15,12 @@ use super::{
     row::{Row, command, operand, option, switch},
     session::YES,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::View,
-            json::{self, BadLine, Fields, Reading},
-            local_time, text,
-        },
-    },
-    engine::api::{
-        Command,
-        roster::{Recovery, RemoveOptions, RosterCommand},
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::View,
+        json::{self, BadLine, Fields, Reading},
+        local_time, text,
     },
 };
 

@@ -2,17 +2,15 @@
 //!
 //! The methods drop the texts and functions that this build cannot use, to keep small builds small.
 
+use warren_engine::api::Command;
 use warren_model::features::{CONTROL, Feature, ROOMS};
 
-use crate::{
-    app::{
-        cli::{self, Grammar, Group, Spec},
-        frontend::{
-            display::View,
-            json::{BadLine, Fields},
-        },
+use crate::app::{
+    cli::{self, Grammar, Group, Spec},
+    frontend::{
+        display::View,
+        json::{BadLine, Fields},
     },
-    engine::api::Command,
 };
 
 /// Builds the node's command from its JSON fields.

@@ -1,18 +1,16 @@
 //! Defines the commands `search` and `export`. Both read the history of a room.
 
+use warren_engine::api::{ClientTask, Command, limits};
 use warren_model::{features, words::Words};
 use warren_rooms::{Bookmark, Search, limits::HISTORY_SHOWN};
 
 use super::row::{Row, command, operand, option, variant_of};
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::{self, View},
-            json::{BadLine, Fields, Reading, quote},
-        },
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::{self, View},
+        json::{BadLine, Fields, Reading, quote},
     },
-    engine::api::{ClientTask, Command, limits},
 };
 
 const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's first one)").json_field("room");

@@ -1,15 +1,13 @@
 //! Reads the fields in which a client describes its own session, so that a command does not end it unasked.
 
+use warren_engine::api::{Command, Session};
 use warren_model::features;
 use warren_tunnels::Login;
 
 use super::row::switch;
-use crate::{
-    app::{
-        cli::Spec,
-        frontend::json::{self, BadLine, Fields},
-    },
-    engine::api::{Command, Session},
+use crate::app::{
+    cli::Spec,
+    frontend::json::{self, BadLine, Fields},
 };
 
 pub(super) const YES: Spec = switch("yes", "do not ask if that ends this session");

@@ -3,6 +3,7 @@
 //! `row.rs` defines the methods that build a [`Row`], and `View::fill` the syntax of its templates. A row's
 //! function gets the command's JSON fields as `f`.
 
+use warren_engine::api::{ClientTask, Command, FileCommand, MailCommand, UploadDetails, Visit, limits};
 use warren_model::{
     Content, Role,
     features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
@@ -15,16 +16,13 @@ use super::{
     session::YES,
     usage::usage,
 };
-use crate::{
-    app::{
-        cli::{Group, Spec, Times},
-        frontend::{
-            display::{self, View},
-            json::{BadLine, Fields, Reading},
-            text::messages_only_here,
-        },
+use crate::app::{
+    cli::{Group, Spec, Times},
+    frontend::{
+        display::{self, View},
+        json::{BadLine, Fields, Reading},
+        text::messages_only_here,
     },
-    engine::api::{ClientTask, Command, FileCommand, MailCommand, UploadDetails, Visit, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").json_field("nick");

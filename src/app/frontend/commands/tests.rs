@@ -1,8 +1,8 @@
 use proptest::prelude::*;
+use warren_engine::api::{FileCommand, MailCommand};
 use warren_rooms::EventBus;
 
 use super::*;
-use crate::engine::api::{FileCommand, MailCommand};
 
 fn typed(line: &str) -> Result<Command, String> {
     chat::parse(line, Some("den")).map(|order| order.command).map_err(|bad| bad.message)

@@ -15,7 +15,8 @@ use std::{
 use futures::{StreamExt, stream::FuturesUnordered};
 use smol::future;
 use socket2::SockRef;
-use warren_base::{delay::Delay, mutex::Mutex};
+use warren_base::{delay::Delay, logs, mutex::Mutex};
+use warren_engine::api::Handle;
 use warren_model::features;
 use warren_net::internal::transport::readiness::Polled;
 use warren_rooms::limits::CONTROL_EVENT_BYTES;
@@ -25,18 +26,14 @@ use super::{
     slots::{Capacity, Slot, Slots},
     upgraded,
 };
-use crate::{
-    app::frontend::{
-        jobs::{runners, search},
-        json::{self, Reading, UpgradeLine},
-        json_lines::{self, Carrier, LineSource},
-        limits,
-        requests::Requests,
-        stdio::{Line, Lines, Output},
-        terminal,
-    },
-    base::logs,
-    engine::api::Handle,
+use crate::app::frontend::{
+    jobs::{runners, search},
+    json::{self, Reading, UpgradeLine},
+    json_lines::{self, Carrier, LineSource},
+    limits,
+    requests::Requests,
+    stdio::{Line, Lines, Output},
+    terminal,
 };
 
 /// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each

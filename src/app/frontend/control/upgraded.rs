@@ -14,6 +14,7 @@ use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 use warren_base::optional::run_if;
+use warren_engine::api::{Answer, Command, Handle, Refusal, TunnelCommand};
 use warren_model::{
     PeerName, Port,
     features::{EXEC, REQUESTS},
@@ -26,13 +27,10 @@ use warren_tunnels::{
     proxy,
 };
 
-use crate::{
-    app::frontend::{
-        json::{self, Upgrade, UpgradeLine},
-        passing,
-        requests::{self, Requests},
-    },
-    engine::api::{Answer, Command, Handle, Refusal, TunnelCommand},
+use crate::app::frontend::{
+    json::{self, Upgrade, UpgradeLine},
+    passing,
+    requests::{self, Requests},
 };
 
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket.

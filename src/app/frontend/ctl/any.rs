@@ -12,15 +12,13 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_engine::settings::jobs::has_passed;
 use warren_model::{PeerName, Room, profile};
 
 use super::{CtlError, client::ControlClient, connect};
-use crate::{
-    app::frontend::{
-        json::{Object, Reading, value::string},
-        passing,
-    },
-    engine::settings::jobs::has_passed,
+use crate::app::frontend::{
+    json::{Object, Reading, value::string},
+    passing,
 };
 
 /// Describes the devices that may serve a call.

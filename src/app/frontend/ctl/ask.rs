@@ -7,6 +7,7 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_engine::requests::{LONGEST_WAIT, REQUEST_BYTES, check_length};
 use warren_model::{PeerName, features};
 use warren_tunnels::Service;
 
@@ -24,16 +25,13 @@ use super::{
     requests::REQUEST_SECONDS,
     sockets::socket_from_environment,
 };
-use crate::{
-    app::{
-        cli::Ask,
-        frontend::{
-            json::{self, Object, Reading, Upgrade, value::string},
-            text::printable,
-        },
+use crate::app::{
+    cli::Ask,
+    frontend::{
+        json::{self, Object, Reading, Upgrade, value::string},
+        text::printable,
     },
-    base::standard_streams::{print_error, waiting, write},
-    engine::requests::{LONGEST_WAIT, REQUEST_BYTES, check_length},
+    standard_streams::{print_error, waiting, write},
 };
 
 /// How long after the request's timeout the node has to report that. Afterwards, the node counts as hanging.

@@ -25,6 +25,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
 pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
+use warren_base::limits::CONTROL_LOCK;
 use warren_model::{
     PeerName, Room,
     limits::{MEMBERS, ROOMS},
@@ -34,17 +35,14 @@ use warren_model::{
 use warren_tunnels::{Service, limits::TUNNEL_READ_BYTES};
 
 use super::{CtlError, RefusedCommand, limits, version};
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         json::{self, Object, Reading, Upgrade},
         limits::CONTROL_PAUSE,
         passing,
     },
-    base::{
-        limits::CONTROL_LOCK,
-        signals::Signals,
-        standard_streams::{print_error, waiting},
-    },
+    signals::Signals,
+    standard_streams::{print_error, waiting},
 };
 
 /// Maximum length of a line from the node: enough for all rooms with all members, at 300 bytes per member.

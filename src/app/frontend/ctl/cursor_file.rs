@@ -23,8 +23,10 @@ use std::{
 use rustix::{fs::FlockOperation, io::Errno};
 use warren_base::{
     faults::FaultList,
+    files::{durable, os_text, owner},
     store::{self, MountNote, Watch},
 };
+use warren_engine::settings::home_state_dir;
 use warren_model::{
     Room,
     cursor::saved::{RETAINED_CHARS, ReadValue, SavedCursor},
@@ -32,13 +34,7 @@ use warren_model::{
 };
 
 use super::CtlError;
-use crate::{
-    base::{
-        files::{durable, os_text, owner},
-        standard_streams::print_error,
-    },
-    engine::settings::home_state_dir,
-};
+use crate::app::standard_streams::print_error;
 
 /// Bytes of appended lines at which a cursor file is compacted. That waits for the disk, so it happens only about every 5,000
 /// lines.
@@ -219,8 +215,9 @@ fn failure(path: &Path, why: &io::Error) -> CtlError {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     fn open(dir: &TestDir) -> Result<(CursorFile, Option<String>), String> {
         let path = dir.0.join("cursor").to_str().expect("text").into();

@@ -14,7 +14,11 @@ use std::{
 };
 
 use tinyjson::JsonValue;
-use warren_base::base64;
+use warren_base::{
+    base64,
+    files::{self, durable, os_text},
+};
+use warren_engine::{PAYLOAD_PATIENCE_MOST, api::limits::HISTORY_SHOWN_MOST};
 use warren_model::{Room, file_name};
 
 use super::{
@@ -24,16 +28,12 @@ use super::{
     listing::{self, messages_oldest_first},
     print,
 };
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         json::{Object, Reading, value::field},
         text::one_line,
     },
-    base::{
-        files::{self, durable, os_text},
-        standard_streams::{print_error, waiting},
-    },
-    engine::{api::limits::HISTORY_SHOWN_MOST, blobs::limits::PAYLOAD_PATIENCE_MOST},
+    standard_streams::{print_error, waiting},
 };
 
 const MESSAGES: &str = "messages.jsonl";

@@ -15,6 +15,7 @@ use warren_base::{
     on_thread::{self, start_reactor},
     timeout::timeout,
 };
+use warren_engine::api::Command;
 use warren_model::features;
 use warren_tunnels::{Service, limits::FLEET_NODES};
 
@@ -26,18 +27,15 @@ use super::{
     print_progress,
     pubsub::parse_timeout,
 };
-use crate::{
-    app::{
-        cli::Ctl,
-        frontend::{
-            commands::AnswerContext,
-            display,
-            json::{self, Object, Reading},
-            text,
-        },
+use crate::app::{
+    cli::Ctl,
+    frontend::{
+        commands::AnswerContext,
+        display,
+        json::{self, Object, Reading},
+        text,
     },
-    base::standard_streams::{print_error, waiting},
-    engine::api::Command,
+    standard_streams::{print_error, waiting},
 };
 
 /// Default time that `warren ctl --all` waits for the nodes of a fleet. A dial through a relay takes ten

@@ -21,6 +21,7 @@ use rustix::{
 };
 use socket2::Socket;
 use warren_base::{on_thread, timeout::timeout};
+use warren_engine::limits::GOODBYE;
 use warren_model::PeerName;
 use warren_tunnels::{
     Audience, ForwardEnds, host_name,
@@ -36,16 +37,13 @@ use super::{
     own_node::{OwnNode, Start, open},
     print_progress,
 };
-use crate::{
-    app::{
-        cli::{Forward, Ssh, ssh_option_words},
-        frontend::{
-            json::{Object, Reading, Upgrade},
-            stdio,
-        },
+use crate::app::{
+    cli::{Forward, Ssh, ssh_option_words},
+    frontend::{
+        json::{Object, Reading, Upgrade},
+        stdio,
     },
-    base::standard_streams::{print_error, write},
-    engine::limits::GOODBYE,
+    standard_streams::{print_error, write},
 };
 
 /// For how long a proxy does not repeat an error. A browser makes several attempts for one page.
@@ -200,7 +198,7 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     if jump.is_some() && name.parse::<IpAddr>().is_err() {
         host_name(name).map_err(CtlError::Usage)?;
     }
-    let program = crate::base::files::own_program();
+    let program = warren_base::files::own_program();
     let mut proxy = format!("-oProxyCommand={} forward --stdio {target}", quote(&program));
     if args.mainline {
         proxy += " --mainline";

@@ -9,11 +9,14 @@ use std::{
 };
 
 use rustix::event::{PollFd, PollFlags, Timespec};
-use warren_base::text_input::{NOT_TEXT, Splitter, as_text};
+use warren_base::{
+    limits::LINES_READ_BYTES,
+    text_input::{NOT_TEXT, Splitter, as_text},
+};
+use warren_engine::limits::LARGE_BYTES;
 use warren_model::limits::TEXT_BYTES;
 
 use super::{CtlError, escape};
-use crate::{base::limits::LINES_READ_BYTES, engine::limits::LARGE_BYTES};
 
 /// How long `warren pub` spends counting the unsent lines of its input, after it has found no receiver.
 const PUBLISH_COUNT: Duration = Duration::from_secs(1);

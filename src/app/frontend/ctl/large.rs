@@ -11,6 +11,7 @@ use std::{
 use rustix::stdio::stdout;
 use tinyjson::JsonValue;
 use warren_base::base64;
+use warren_engine::{PAYLOAD_PATIENCE_MOST, api::limits::PART_BYTES};
 use warren_model::{Data, Room};
 
 use super::{
@@ -18,10 +19,7 @@ use super::{
     client::{ControlClient, ReceivedLine},
     limits,
 };
-use crate::{
-    app::frontend::json::{self, Object, Reading},
-    engine::{api::limits::PART_BYTES, blobs::limits::PAYLOAD_PATIENCE_MOST},
-};
+use crate::app::frontend::json::{self, Object, Reading};
 
 /// How long `warren sub` waits for the next part of a large payload, even beyond its `--timeout`. A node that
 /// has the payload answers within milliseconds.
@@ -60,10 +58,11 @@ pub(super) fn send(
 /// Returns the `attach` or `save` command with an absolute path, since the node has another working
 /// directory. Also extends the client's time limit.
 pub(super) fn for_node(
-    task: &crate::engine::api::ClientTask,
+    task: &warren_engine::api::ClientTask,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
-    use crate::{base::files::os_text, engine::api::ClientTask};
+    use warren_base::files::os_text;
+    use warren_engine::api::ClientTask;
     let (command_json, room, path) = match task {
         ClientTask::Attach { room, path, is_original } => {
             (Object::command("attach").flag_if("original", *is_original), room, path)

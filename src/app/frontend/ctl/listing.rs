@@ -4,13 +4,11 @@
 //! module asks for the earlier pages, and joins all of them into one answer.
 
 use tinyjson::JsonValue;
+use warren_engine::api::limits::HISTORY_SHOWN_MOST;
 use warren_rooms::limits::HISTORY_SHOWN;
 
 use super::{CtlError, client::ReceivedLine};
-use crate::{
-    app::frontend::json::{self, Object, Reading},
-    engine::api::limits::HISTORY_SHOWN_MOST,
-};
+use crate::app::frontend::json::{self, Object, Reading};
 
 /// A function that sends a command to the node, and returns the answer.
 type Ask<'a> = &'a mut dyn FnMut(&Object) -> Result<ReceivedLine, CtlError>;

@@ -21,9 +21,9 @@ use super::{
     print_json, print_progress,
     pubsub::seconds,
 };
-use crate::{
-    app::frontend::json::{Object, Reading},
-    base::standard_streams::waiting,
+use crate::app::{
+    frontend::json::{Object, Reading},
+    standard_streams::waiting,
 };
 
 /// Sends a message, and prints its state. With `--wait`, also waits until it is held or delivered.

@@ -7,12 +7,12 @@ use std::io::{self, IsTerminal};
 use warren_model::features;
 
 use super::{CtlError, client::ControlClient, is_terminal};
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         json::{Object, Reading},
         mainline::{QUESTION, answer},
     },
-    base::standard_streams::write,
+    standard_streams::write,
 };
 
 /// When [`offer`] may ask the user.

@@ -11,6 +11,7 @@ use std::{
 };
 
 use warren_base::faults::Kind;
+use warren_engine::{api::Command, error_stream::write_error};
 use warren_model::{PeerName, Room, features};
 
 use super::{
@@ -24,21 +25,15 @@ use super::{
     outcome::{self, Outcome},
     ping, print, print_notes, recovery, rollout, send, session, transfers,
 };
-use crate::{
-    app::{
-        cli::{Ctl, Values},
-        frontend::{
-            commands::{self, UserCommand},
-            display,
-            json::{self, Object, Reading},
-            mainline::TO_JOIN,
-        },
+use crate::app::{
+    cli::{Ctl, Values},
+    frontend::{
+        commands::{self, UserCommand},
+        display,
+        json::{self, Object, Reading},
+        mainline::TO_JOIN,
     },
-    base::{
-        error_stream::write_error,
-        standard_streams::{print_error, waiting},
-    },
-    engine::api::Command,
+    standard_streams::{print_error, waiting},
 };
 
 /// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 leaves with the longest

@@ -1,19 +1,18 @@
 //! Implements `warren page`, which prints an HTML file with which a browser joins a room of this node.
 
 use libp2p::Multiaddr;
+use warren_base::files::durable;
 use warren_model::Role;
 use warren_net::internal::scope;
 
 use super::{CtlError, connect, invitation, print};
-use crate::{
-    app::{
-        cli::Page,
-        frontend::{
-            json::{Object, Reading},
-            peer_page::PeerPage,
-        },
+use crate::app::{
+    cli::Page,
+    frontend::{
+        json::{Object, Reading},
+        peer_page::PeerPage,
     },
-    base::{files::durable, standard_streams::print_error},
+    standard_streams::print_error,
 };
 
 /// The warning for a page whose addresses are not reachable from other networks.

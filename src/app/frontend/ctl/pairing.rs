@@ -13,6 +13,8 @@ use std::{
 };
 
 use tinyjson::JsonValue;
+use warren_base::files::os_text;
+use warren_engine::api::bootstrap_option;
 use warren_model::features;
 
 use super::{
@@ -21,18 +23,16 @@ use super::{
     existing_sockets, mainline, print,
     pubsub::seconds,
 };
-use crate::{
-    app::{
-        cli::Pair,
-        frontend::{
-            commands,
-            json::{Object, Reading},
-            mainline::TO_PAIR,
-            text::one_line,
-        },
+use crate::app::{
+    cli::Pair,
+    frontend::{
+        commands,
+        json::{Object, Reading},
+        mainline::TO_PAIR,
+        text::one_line,
     },
-    base::{files::os_text, limits, standard_streams::print_error},
-    engine::api::directions::bootstrap_option,
+    limits::SILENT_WAIT,
+    standard_streams::print_error,
 };
 
 /// Pairs the running local node. Returns `false` if the arguments are valid but no node is running.
@@ -90,7 +90,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<b
     match opened.text("code") {
         _ if args.json => print(&line)?,
         // An answer without a code means that the user has typed the other machine's code here.
-        "" => search_notice_at = Some(Instant::now() + limits::SILENT_WAIT),
+        "" => search_notice_at = Some(Instant::now() + SILENT_WAIT),
         code => {
             show_code(code, &options(args, &opened), opened.number("wait").unwrap_or_default())?;
         }

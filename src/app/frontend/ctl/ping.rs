@@ -6,6 +6,7 @@
 use std::{thread, time::Duration};
 
 use tinyjson::JsonValue;
+use warren_engine::api::WhyRelayed;
 use warren_peers::limits::PUNCHING_TIME;
 
 use super::{
@@ -15,10 +16,9 @@ use super::{
     limits, print, print_json, print_progress,
     pubsub::number,
 };
-use crate::{
-    app::frontend::{commands::AnswerContext, display, json::Reading, text::one_line},
-    base::standard_streams::{print_error, waiting},
-    engine::api::route::WhyRelayed,
+use crate::app::{
+    frontend::{commands::AnswerContext, display, json::Reading, text::one_line},
+    standard_streams::{print_error, waiting},
 };
 
 /// Pause between two pings, as in ping(8).

@@ -16,7 +16,8 @@ use std::{
 
 use libp2p::Multiaddr;
 use tinyjson::JsonValue;
-use warren_base::text_input;
+use warren_base::{limits::LINES_READ_BYTES, text_input};
+use warren_engine::{PAYLOAD_PATIENCE_MOST, api::Refusal, limits::LARGE_BYTES};
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{Content, Data, Invitation, Room, Subject, limits, scan, series, spelling};
 use warren_rooms::limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST};
@@ -36,13 +37,9 @@ use crate::{
             json::{self, Object, Reading},
             text::one_line,
         },
-    },
-    base::{
-        limits::LINES_READ_BYTES,
         standard_streams::{print_error, waiting, write},
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
-    engine::{api::Refusal, blobs::limits::PAYLOAD_PATIENCE_MOST, limits::LARGE_BYTES},
 };
 
 /// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for
@@ -677,8 +674,8 @@ fn read_message_file(path: String, text: Option<&String>, is_data: bool) -> Resu
     }
     let mut bytes = Vec::new();
     let max_message_bytes = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
-    let source = crate::base::files::os_text::decode(if path == "-" { "/dev/stdin" } else { &path });
-    let file = crate::base::files::secrets::check(&source)
+    let source = warren_base::files::os_text::decode(if path == "-" { "/dev/stdin" } else { &path });
+    let file = warren_engine::files::secrets::check(&source)
         .and_then(|source| if path == "-" { input::standard() } else { File::open(source) });
     // A text in UTF-16 has up to twice as many bytes, and a byte order mark.
     let max_file_bytes = if is_data { max_message_bytes } else { 2 * max_message_bytes + 2 };

@@ -19,14 +19,14 @@ use super::{
     limits, print,
     pubsub::seconds,
 };
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         commands::{AnswerContext, roster},
         json::{Object, Reading},
         limits::LINE_BYTES,
         mainline,
     },
-    base::standard_streams::print_error,
+    standard_streams::print_error,
 };
 
 /// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from

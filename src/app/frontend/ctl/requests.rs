@@ -27,6 +27,7 @@ use rustix::{
 };
 use smol::future::{block_on, or};
 use warren_base::on_thread;
+use warren_engine::requests;
 use warren_model::grantee::Grantee;
 use warren_rooms::limits::DELIVERY_LOOK;
 use warren_tunnels::{Service, limits::TUNNEL_CHANNELS};
@@ -37,17 +38,16 @@ use super::{
     print_progress,
     pubsub::{number, parse_timeout},
 };
-use crate::{
-    app::{
-        cli::Serve,
-        frontend::{
-            json::{Reading, Upgrade, value::string},
-            passing,
-            text::printable,
-        },
+use crate::app::{
+    cli::Serve,
+    frontend::{
+        json::{Reading, Upgrade, value::string},
+        passing,
+        text::printable,
     },
-    base::{signals::Signals, spawn::Spawn, standard_streams::print_error},
-    engine::requests,
+    signals::Signals,
+    spawn::Spawn,
+    standard_streams::print_error,
 };
 
 /// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a

@@ -6,9 +6,9 @@ use tinyjson::JsonValue;
 use warren_model::label;
 
 use super::{CtlError, forward::reconnect, job::Job, limits::NODE_RETRY, pubsub::seconds};
-use crate::{
-    app::frontend::json::{Reading, value::field},
-    base::standard_streams::waiting,
+use crate::app::{
+    frontend::json::{Reading, value::field},
+    standard_streams::waiting,
 };
 
 /// Maximum number of leaves that the error names. The output lists all of them.

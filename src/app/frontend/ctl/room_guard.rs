@@ -16,7 +16,17 @@ use std::{
 };
 
 use libp2p::Multiaddr;
-use warren_base::{spelling, store, text_input};
+use warren_base::{
+    files::{expanded, os_text},
+    spelling, store, text_input,
+};
+use warren_engine::{
+    api::Refusal,
+    settings::{
+        self,
+        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS, notes_dir},
+    },
+};
 use warren_model::{Invitation, Room};
 use warren_rooms::{NameNotes, RoomError};
 
@@ -27,21 +37,11 @@ use super::{
     own_node::{self, OwnNode, Start},
     sockets::{self, other_node},
 };
-use crate::{
-    app::{
-        cli::Line,
-        config::file::{forbids_public_rooms, is_blank},
-        frontend::json::{Object, Reading},
-        limits,
-    },
-    base::files::{expanded, os_text},
-    engine::{
-        api::Refusal,
-        settings::{
-            self,
-            name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS, notes_dir},
-        },
-    },
+use crate::app::{
+    cli::Line,
+    config::file::{forbids_public_rooms, is_blank},
+    frontend::json::{Object, Reading},
+    limits,
 };
 
 /// The configurations of the services on Debian and OpenWrt.

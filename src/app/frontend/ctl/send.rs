@@ -11,9 +11,9 @@ use super::{
     outcome::{self, Outcome, Unstored},
     print_json, unless_closed,
 };
-use crate::{
-    app::frontend::{commands::AnswerContext, json::Object},
-    base::standard_streams::print_error,
+use crate::app::{
+    frontend::{commands::AnswerContext, json::Object},
+    standard_streams::print_error,
 };
 
 /// Sends the given words, or else each non-empty line of standard input.

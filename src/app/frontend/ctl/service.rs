@@ -18,6 +18,12 @@ use std::{
 };
 
 use rustix::process::{Pid, WaitOptions, geteuid, waitpid};
+use warren_base::files;
+use warren_engine::settings::{
+    Config,
+    name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+    user_file_path,
+};
 use warren_model::features;
 
 use self::user_unit::{PACKAGED_PROGRAM, UserUnit};
@@ -28,14 +34,7 @@ use super::{
         user_dirs::{UserDirs, Variables, read},
     },
 };
-use crate::{
-    base::{files, standard_streams::print_error},
-    engine::settings::{
-        Config,
-        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
-        user_file_path,
-    },
-};
+use crate::app::standard_streams::print_error;
 
 /// The init script of OpenWrt's package.
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";

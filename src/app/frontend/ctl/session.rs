@@ -8,15 +8,16 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_engine::error_stream::write_error;
 
 use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
     print_json,
 };
-use crate::{
-    app::frontend::{json::Object, mainline},
-    base::{error_stream::write_error, standard_streams::waiting},
+use crate::app::{
+    frontend::{json::Object, mainline},
+    standard_streams::waiting,
 };
 
 /// The variable in which an ssh server names the client's address and port, and then its own.

@@ -12,15 +12,13 @@ use std::{
     sync::OnceLock,
 };
 
+use warren_base::files::os_text;
+use warren_engine::settings::{self, name_notes::SERVICE_SOCKETS};
 use warren_model::{features, identity};
 
 use self::user_dirs::UserDirs;
 use super::{CtlError, client::ControlClient};
-use crate::{
-    app::frontend::json::{Object, Reading},
-    base::files::os_text,
-    engine::settings::{self, name_notes::SERVICE_SOCKETS},
-};
+use crate::app::frontend::json::{Object, Reading};
 
 /// The value of `--state-dir`. It is global like `$WARREN_CONTROL`, since a process runs only one command.
 static STATE_DIR: OnceLock<String> = OnceLock::new();

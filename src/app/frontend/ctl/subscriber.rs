@@ -24,19 +24,15 @@ use super::{
     own_node::{self, OwnNode},
     pubsub::{self, Target},
 };
-use crate::{
-    app::{
-        cli::Subscribe,
-        frontend::{
-            display,
-            json::{self, Object, Reading},
-            text::one_line,
-        },
+use crate::app::{
+    cli::Subscribe,
+    frontend::{
+        display,
+        json::{self, Object, Reading},
+        text::one_line,
     },
-    base::{
-        signals::{Signals, is_ignored},
-        standard_streams::{Waiting, print_error, waiting, write},
-    },
+    signals::{Signals, is_ignored},
+    standard_streams::{Waiting, print_error, waiting, write},
 };
 
 /// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).

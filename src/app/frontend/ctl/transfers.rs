@@ -18,7 +18,18 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, Timespec};
 use tinyjson::JsonValue;
-use warren_base::base64;
+use warren_base::{base64, files::os_text};
+use warren_engine::{
+    api::obstacle,
+    files::{
+        self,
+        archive::name_of,
+        exceptions::Reason,
+        packer::Packer,
+        traits::{FileMetadata, Kind},
+    },
+    transfers::limits::{TRANSFER_REPORT, TRANSFER_STALL, TRANSFERS_PER_PEER},
+};
 use warren_model::{PeerName, limits::FILE_NAME_BYTES};
 
 use super::{
@@ -28,28 +39,14 @@ use super::{
     job::Job,
     print_progress,
 };
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         display::{self, count, transfer_state},
         json::{self, Object, Reading},
         limits::LINE_BYTES,
         text,
     },
-    base::{
-        files::{
-            self,
-            archive::name_of,
-            exceptions::Reason,
-            os_text,
-            packer::Packer,
-            traits::{FileMetadata, Kind},
-        },
-        standard_streams::print_error,
-    },
-    engine::{
-        api::obstacle,
-        transfers::limits::{TRANSFER_REPORT, TRANSFER_STALL, TRANSFERS_PER_PEER},
-    },
+    standard_streams::print_error,
 };
 
 /// Number of a file's bytes in one `upload` command. In base64 they still fit into a line.

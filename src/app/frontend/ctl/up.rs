@@ -23,7 +23,17 @@ use std::{
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tinyjson::JsonValue;
-use warren_base::text_input;
+use warren_base::{
+    files::{self, durable, os_text},
+    text_input,
+};
+use warren_engine::{
+    settings::{
+        Config, ControlSocket, IdentitySource, Kept, name_notes::SERVICE_STATE_DIRS,
+        source::REPLACED_PROGRAM_FAULT,
+    },
+    state_dir::TEMPORARY_IDENTITY_FAULT,
+};
 use warren_model::{Invitation, Role, code::Code, features, limits::NICK_BYTES};
 use warren_net::internal::scope;
 
@@ -36,28 +46,16 @@ use super::{
     session,
     sockets::{self, socket_for_state_dir},
 };
-use crate::{
-    app::{
-        cli::{Ctl, Down, NodeOptions, Pair, Up},
-        config::{file::option_names, reload::ReadOptions},
-        frontend::{
-            commands,
-            json::{Object, Reading},
-            mainline::TO_INVITE,
-            text::one_line,
-        },
+use crate::app::{
+    cli::{Ctl, Down, NodeOptions, Pair, Up},
+    config::{config_of, file::option_names, reload::ReadOptions},
+    frontend::{
+        commands,
+        json::{Object, Reading},
+        mainline::TO_INVITE,
+        text::one_line,
     },
-    base::{
-        files::{self, durable, os_text},
-        standard_streams::{print_error, waiting},
-    },
-    engine::{
-        settings::{
-            Config, ControlSocket, IdentitySource, Kept, name_notes::SERVICE_STATE_DIRS,
-            source::REPLACED_PROGRAM_FAULT,
-        },
-        state_dir::TEMPORARY_IDENTITY_FAULT,
-    },
+    standard_streams::{print_error, waiting},
 };
 
 /// How long `warren up` waits for a relay reservation, without which the next invitation would lack the
@@ -757,7 +755,7 @@ fn await_listing(client: &mut ControlClient, room: &str) {
 
 /// Builds a node's configuration from options, and reports invalid ones as a usage error.
 fn build_config(options: NodeOptions) -> Result<Config, CtlError> {
-    Config::new(options).map_err(|e| CtlError::Usage(e.to_string()))
+    config_of(options).map_err(|e| CtlError::Usage(e.to_string()))
 }
 
 /// Appends to a file, or creates it. An existing file keeps its owner, its mode and its links.

@@ -5,15 +5,13 @@ use std::fmt::Write as _;
 
 use tinyjson::JsonValue;
 use warren_base::memory;
+use warren_engine::api::NOTHING_TO_DO;
 use warren_model::{features, label};
 
 use super::{View, may_show, or_none, verdict};
-use crate::{
-    app::frontend::{
-        json::{self, Reading},
-        local_time, text,
-    },
-    engine::api::advice::NOTHING_TO_DO,
+use crate::app::frontend::{
+    json::{self, Reading},
+    local_time, text,
 };
 
 /// Assumed width of the screen, for counting the lines that a row takes.

@@ -20,6 +20,7 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use futures::StreamExt;
+use warren_engine::api::{Handle, Refusal, StreamService};
 use warren_net::internal::transport::readiness::PolledSocket;
 use warren_tunnels::{
     Call, Calls, Failure, Reason, Service, limits::TUNNEL_CHANNELS, local_ports::RunningJob,
@@ -29,10 +30,7 @@ use self::{
     board::{Board, Change},
     pooled::{Claimed, PooledCalls},
 };
-use crate::{
-    app::frontend::passing,
-    engine::api::{Handle, Refusal, internal::StreamService},
-};
+use crate::app::frontend::passing;
 
 /// The frontend of the jobs. Dropping it withdraws the service, and closes the waiting calls.
 pub(super) struct Dispatcher {

@@ -4,7 +4,7 @@ mod elf;
 
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
 
-use crate::base::files;
+use warren_base::files;
 
 /// The number of bytes at the start of a script in which Linux looks for the interpreter.
 const SHEBANG_BYTES: usize = 256;

@@ -36,21 +36,19 @@ use super::{
     caller::{HOLD_VARIABLE, board_query, no_thread, notices, report, wait_reporter},
     runners::own_program,
 };
-use crate::{
-    app::{
-        cli::Hold,
-        frontend::{
-            ctl::{
-                CtlError,
-                any::{Held, Query},
-                pubsub::seconds,
-                sockets,
-            },
-            json::{self, Object, Reading, value::string},
-            passing,
+use crate::app::{
+    cli::Hold,
+    frontend::{
+        ctl::{
+            CtlError,
+            any::{Held, Query},
+            pubsub::seconds,
+            sockets,
         },
+        json::{self, Object, Reading, value::string},
+        passing,
     },
-    base::signals::is_ignored,
+    signals::is_ignored,
 };
 
 /// The signals that are passed on. This process outlasts them, so that the command can still clean up its board.

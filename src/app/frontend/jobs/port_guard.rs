@@ -8,10 +8,11 @@ use std::{
 };
 
 use tinyjson::JsonValue;
-use warren_base::on_thread;
+use warren_base::{files, on_thread};
+use warren_engine::settings::Config;
 use warren_tunnels::local_ports;
 
-use crate::{app::frontend::json::Reading, base::files, engine::settings::Config};
+use crate::app::frontend::json::Reading;
 
 /// The user and the group `nobody`. The kernel also shows this ID for each user that a user namespace does not map.
 pub(super) const NOBODY: u32 = 65534;

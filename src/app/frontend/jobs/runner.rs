@@ -54,7 +54,7 @@ use rustix::{
 use smol::future::block_on;
 
 pub use self::init::{INIT_ARGUMENT, InitCalls, run_init};
-use warren_base::{mutex::Mutex, on_thread};
+use warren_base::{files::os_text, mutex::Mutex, on_thread};
 use warren_model::{limits::PEER_ID_CHARS, redaction::excerpt, spelling};
 use warren_tunnels::local_ports::JOB_INIT_ARGUMENT;
 
@@ -74,16 +74,15 @@ use super::{
     runners::{OWN_RUNNER_VARIABLE, RunnerSettings},
     wire::{self, Exit, FrameReader, FrameWriter, Job, Kind},
 };
-use crate::{
-    app::{
-        cli::Runner as Options,
-        frontend::{
-            ctl::{CtlError, client::ControlClient, forward::reconnect, sockets::connect},
-            json::Object,
-            passing,
-        },
+use crate::app::{
+    cli::Runner as Options,
+    frontend::{
+        ctl::{CtlError, client::ControlClient, forward::reconnect, sockets::connect},
+        json::Object,
+        passing,
     },
-    base::{files::os_text, signals::Signals, standard_streams::print_error},
+    signals::Signals,
+    standard_streams::print_error,
 };
 
 // The node's ports recognise a job by the command line of its init.

@@ -16,20 +16,18 @@ use std::{
 
 use rustix::process::{self, WaitOptions};
 use tinyjson::JsonValue;
-use warren_base::on_thread;
+use warren_base::{files::os_text, logs, on_thread};
+use warren_engine::{
+    api::{Answer, BoardEvent, Handle, Refusal},
+    settings::{Config, ControlSocket, IdentitySource},
+};
 use warren_net::internal::transport::readiness::PolledSocket;
 
 use super::{dispatch::Dispatcher, port_guard};
-use crate::{
-    app::{
-        config::{file::named_files, reload::ReadOptions},
-        frontend::json::{self, Object, Reading, value::string},
-    },
-    base::{files::os_text, logs, spawn::Spawn},
-    engine::{
-        api::{Answer, Handle, Refusal, boards::BoardEvent},
-        settings::{Config, ControlSocket, IdentitySource},
-    },
+use crate::app::{
+    config::{file::named_files, reload::ReadOptions},
+    frontend::json::{self, Object, Reading, value::string},
+    spawn::Spawn,
 };
 
 /// The environment variable that tells a runner that its standard input is its connection to the node. Its value

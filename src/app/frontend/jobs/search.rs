@@ -29,6 +29,10 @@ use libp2p::PeerId;
 use smol::future::{Boxed, FutureExt, zip};
 use tinyjson::JsonValue;
 use warren_base::{delay::Delay, timeout::timeout};
+use warren_engine::{
+    api::{BoardEvent, Handle, Refusal, Scope},
+    requests::{self, Framed, PAUSES, RequestStream},
+};
 use warren_model::{PeerName, Room, profile};
 use warren_net::internal::transport::readiness::PolledSocket;
 use warren_tunnels::{Reason, Service};
@@ -39,18 +43,9 @@ use self::{
     pool::{Goal, Pool, Progress, Wanted},
 };
 use super::dispatch::exchange::{OFFER, Request};
-use crate::{
-    app::frontend::{
-        json::{self, Object, Reading, value::string},
-        passing,
-    },
-    engine::{
-        api::{
-            Handle, Refusal,
-            boards::{BoardEvent, Scope},
-        },
-        requests::{self, PAUSES, RequestStream, framed::Framed},
-    },
+use crate::app::frontend::{
+    json::{self, Object, Reading, value::string},
+    passing,
 };
 
 /// Interval at which a search looks for new devices, and tells its client that it still waits.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use warren_engine::api::Holder;
 use warren_model::{Permission, features, grantee::Grantee};
 
 use super::{object::Object, value::string};
-use crate::engine::api::Holder;
 
 /// Adds the holders of permissions to an answer, and a note if there is a warning about a permission.
 pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {

@@ -1,10 +1,10 @@
 //! Encodes the state of members, leaves and contacts as JSON.
 
+use warren_engine::api::{DeviceFault, DeviceStatus, Granted, LeafAlerts, NoLeaf, PeerAccess};
 use warren_model::{features, label, profile::Profile};
 use warren_rooms::Announced;
 
 use super::{Object, path, string};
-use crate::engine::api::devices::{DeviceFault, DeviceStatus, Granted, LeafAlerts, NoLeaf, PeerAccess};
 
 /// Adds the lists of devices to `ok`, the answer to `devices`. Only `access` has the contacts that are in no room,
 /// since each entry of `devices` names a room.

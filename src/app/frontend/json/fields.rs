@@ -7,7 +7,8 @@
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
-use warren_base::{base64, limits::COMMAND_WORD_BYTES};
+use warren_base::{base64, files, limits::COMMAND_WORD_BYTES};
+use warren_engine::{api::Command, settings::AddressError};
 use warren_model::{
     Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Port, Role, Room, Subject,
     cursor::Cursor, features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
@@ -19,11 +20,7 @@ use super::{
     BadLine,
     value::{brief, field, number_text, parse_command, string},
 };
-use crate::{
-    app::frontend::limits,
-    base::files,
-    engine::{api::Command, settings::AddressError},
-};
+use crate::app::frontend::limits;
 
 /// The fields of a command.
 pub(in crate::app::frontend) struct Fields {

@@ -1,12 +1,12 @@
 //! Encodes the outbox as JSON. The schema calls its messages `lines`.
 
+use warren_engine::api::Answer;
 use warren_model::{
     event::{OutboxMessage, OutboxState},
     features,
 };
 
 use super::{Object, content, hex};
-use crate::engine::api::Answer;
 
 /// Adds the content and the delivery state of one message in the outbox.
 pub(super) fn line(object: Object, message: &OutboxMessage) -> Object {

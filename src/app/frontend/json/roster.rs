@@ -1,6 +1,9 @@
 //! Encodes the roster of a private room as JSON: its devices, which include leaves, and its open invitations.
 
 use libp2p::PeerId;
+use warren_engine::api::{
+    IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, Removal, RosterAnswer, RosterChange,
+};
 use warren_model::{
     Role,
     event::{IfPrivate, OwnersChanged},
@@ -10,12 +13,7 @@ use warren_model::{
 use warren_private::{Device, OpenInvitation};
 
 use super::{Object, hex, value::string};
-use crate::{
-    app::frontend::notes,
-    engine::api::roster::{
-        IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, Removal, RosterAnswer, RosterChange,
-    },
-};
+use crate::app::frontend::notes;
 
 /// Adds the answer to a roster command. A removal or a change to leaves returns only what it affected; any
 /// other command returns the whole roster.

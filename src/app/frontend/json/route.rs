@@ -1,9 +1,9 @@
 //! The JSON of the path to a peer, and of the answer to `ping`.
 
+use warren_engine::api::{Pong, describe_throttling};
 use warren_model::event::Route;
 
 use super::{milliseconds, nicknamed, object::Object, path};
-use crate::engine::api::route::{Pong, describe_throttling};
 
 pub(super) fn pong(ok: Object, pong: &Pong) -> Object {
     let ok = nicknamed(ok.show("peerId", &pong.peer), pong.nick.as_ref());

@@ -2,11 +2,11 @@
 //! faults.
 
 use warren_base::{accounts, faults::ActiveFault, memory};
+use warren_engine::api::{Answer, Diagnosis, HoldStatus, MainlineStatus};
 use warren_model::{HistoryExtent, Room, features};
 use warren_net::internal::named_hosts::NamedHost;
 
 use super::{Object, string, uplinks, who_am_i};
-use crate::engine::api::{Answer, Diagnosis, MainlineStatus, boards::HoldStatus};
 
 /// Adds the fields of a status to `ok`, the answer to the command.
 pub(super) fn answer(ok: Object, answer: &Answer) -> Object {

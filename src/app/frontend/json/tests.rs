@@ -1,11 +1,9 @@
 use proptest::prelude::*;
 use tinyjson::JsonValue;
+use warren_engine::api::Command;
 
 use super::{value::field, *};
-use crate::{
-    app::frontend::{commands::parse_line, limits},
-    engine::api::Command,
-};
+use crate::app::frontend::{commands::parse_line, limits};
 
 fn parsed(line: &str) -> (Command, Option<String>) {
     let parsed_command = parse_line(line).unwrap_or_else(|e| panic!("{line}: {}", e.message));

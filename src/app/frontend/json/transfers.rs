@@ -1,16 +1,16 @@
 //! The JSON of file transfers: reads the details of an upload from a command, and encodes the state of
 //! transfers.
 
+use warren_engine::{
+    api::UploadDetails,
+    files::traits::{FileMetadata, Kind},
+};
 use warren_model::{
     event::{Pace, Transfer},
     features,
 };
 
 use super::{BadLine, Fields, direction, nicknamed, object::Object, route};
-use crate::{
-    base::files::traits::{FileMetadata, Kind},
-    engine::api::UploadDetails,
-};
 
 impl Fields {
     /// Reads the kind and the modification time of a file that a client uploads, and the flag `more`, which

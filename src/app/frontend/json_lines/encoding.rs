@@ -9,14 +9,12 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use warren_engine::api::Handle;
 use warren_model::{event::Event, features};
 use warren_rooms::Item;
 
 use super::push_line;
-use crate::{
-    app::frontend::{json, privacy},
-    engine::api::Handle,
-};
+use crate::app::frontend::{json, privacy};
 
 /// Maximum size of the cached texts. It exceeds a socket's buffer, which limits how far one client gets ahead
 /// of the others before they have their turn.

@@ -13,19 +13,17 @@ use async_channel::Sender;
 use futures::{FutureExt, future::BoxFuture};
 use smol::future;
 use warren_base::base64;
+use warren_engine::api::{
+    Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, Upload, limits::PART_BYTES,
+};
 use warren_model::features;
 use warren_rooms::{RoomError, SendMode};
 
 use super::{LineSource, QueuedAnswer, Step};
-use crate::{
-    app::frontend::{
-        commands::Parsed,
-        json::{self, Object},
-        stdio::Line,
-    },
-    engine::api::{
-        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, Upload, limits::PART_BYTES,
-    },
+use crate::app::frontend::{
+    commands::Parsed,
+    json::{self, Object},
+    stdio::Line,
 };
 
 /// Maximum number of pending `read` and `search` commands of one client, each of which holds at most one line
@@ -188,14 +186,12 @@ fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> S
 #[cfg(test)]
 mod tests {
     use async_channel::Receiver;
+    use warren_engine::api::{InternalRequest, PayloadCommand, Queued};
     use warren_model::{event::Event, large::Large};
     use warren_rooms::EventBus;
 
     use super::*;
-    use crate::{
-        app::frontend::json_lines::{Carrier, Sink, run},
-        engine::api::{PayloadCommand, Queued, internal::InternalRequest},
-    };
+    use crate::app::frontend::json_lines::{Carrier, Sink, run};
 
     struct Input(Receiver<String>);
 

@@ -19,12 +19,12 @@ use warren_base::{
     faults::{ActiveFault, Kind},
     memory,
 };
+use warren_engine::api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot};
 use warren_model::features;
 use warren_net::internal::named_hosts::{HostState, NamedHost};
 use warren_peers::relay_services;
 
 use super::process::Usage;
-use crate::engine::api::{MainlineStatus, MonitoredDevice, RoomSnapshot, Snapshot};
 
 /// Encodes all metrics as text.
 pub(super) fn encode(

@@ -7,16 +7,14 @@ use std::os::fd::OwnedFd;
 
 use libp2p::PeerId;
 use warren_base::timeout::timeout;
+use warren_engine::api::{Command, Handle, TunnelCommand};
 use warren_tunnels::{OpenChannel, Service};
 
 use super::{metrics_response, own_metrics};
-use crate::{
-    app::frontend::{
-        http::{Request, Response},
-        json, limits,
-        stdio::{Lines, Output},
-    },
-    engine::api::{Command, Handle, TunnelCommand},
+use crate::app::frontend::{
+    http::{Request, Response},
+    json, limits,
+    stdio::{Lines, Output},
 };
 
 /// Maximum size of the metrics of one node of a fleet. A node with the maximum number of rooms needs less

@@ -26,7 +26,7 @@ pub(super) struct Usage {
 
 impl Usage {
     pub(super) fn now() -> Self {
-        let stat = Stat::parse(&crate::base::files::system_text("/proc/self/stat"));
+        let stat = Stat::parse(&warren_base::files::system_text("/proc/self/stat"));
         let hertz = rustix::param::clock_ticks_per_second().max(1) as f64;
         let page = rustix::param::page_size() as u64;
         let uptime = clock_gettime(ClockId::Boottime);

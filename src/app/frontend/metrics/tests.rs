@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use warren_engine::api::RoomSnapshot;
 use warren_model::{
     limits,
     metrics::{Histogram, RoomCounts, Stats},
@@ -12,7 +13,6 @@ use warren_net::internal::{
 };
 
 use super::*;
-use crate::engine::api::RoomSnapshot;
 
 /// Samples by name and labels.
 type Samples = BTreeMap<(String, Vec<(String, String)>), f64>;
@@ -159,7 +159,7 @@ fn value(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> f64 {
 #[cfg(feature = "mainline")]
 #[test]
 fn the_mainline_dht_has_metrics_while_it_is_on() {
-    use crate::engine::api::MainlineStatus;
+    use warren_engine::api::MainlineStatus;
 
     let page =
         |mainline| page_of(Box::new(Snapshot { mainline, ..*snapshot(&[]) }), process::Usage::default());

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use warren_base::files;
 use warren_model::Timestamp;
 
 use super::Uptime;
-use crate::base::files;
 
 /// A point in time, as seconds since a particular boot of the machine.
 #[derive(Clone, Copy, Default)]

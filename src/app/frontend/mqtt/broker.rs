@@ -24,6 +24,8 @@ use std::{collections::VecDeque, fmt, sync::Arc, task::Poll, time::Duration};
 use libp2p::PeerId;
 
 pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
+use warren_base::logs;
+use warren_engine::{limits::PAYLOAD_PIECE_BYTES, settings::MqttUser};
 use warren_model::{
     Data, Message,
     event::{Audience, WholeEnvelope},
@@ -51,11 +53,7 @@ use super::{
     subscriptions::SYSTEM,
     users::Users,
 };
-use crate::{
-    app::frontend::limits,
-    base::logs,
-    engine::{limits::PAYLOAD_PIECE_BYTES, settings::MqttUser},
-};
+use crate::app::frontend::limits;
 
 /// The rank that the room gives a message which was not published as retained. It is the highest rank, so
 /// that no retained message counts as a replacement of that message.

@@ -11,14 +11,14 @@ use smol::future;
 use warren_base::{
     delay::Delay,
     faults::{FaultList, Kind, faults},
-    on_thread,
+    logs, on_thread,
 };
+use warren_engine::settings::mqtt::CertificateFiles;
 use warren_model::limits::NAMED_RETRY_MOST;
 use warren_net::internal::transport::ServerConfig;
 use warren_tunnels::local_ports::GuardedSocket;
 
 use super::{MqttServer, Server};
-use crate::{base::logs, engine::settings::mqtt::CertificateFiles};
 
 /// The subject under which the fault is reported.
 const SUBJECT: &str = "--mqtt-cert";

@@ -8,12 +8,13 @@ use std::{
     time::Duration,
 };
 
+use warren_base::logs;
+
 use super::{
     Server, SessionFile,
     broker::{Broker, Stopping},
     packet::Reason,
 };
-use crate::base::logs;
 
 /// How long a stopping server waits for its clients' acknowledgements, and for the room to accept the next
 /// envelope.

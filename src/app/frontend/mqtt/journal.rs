@@ -18,13 +18,13 @@ use libp2p::identity::Keypair;
 use warren_base::{
     backoff::Backoff,
     faults::FaultList,
-    random,
+    files, random,
     store::{StateFile, Written},
 };
 
 use self::frames::{FIRST_LINE, Frames};
 use super::{Uptime, broker::Broker, room::RoomLink};
-use crate::{app::frontend::limits, base::files};
+use crate::app::frontend::limits;
 
 /// Size at which the journal is rewritten. If twice the size of the latest rewrite is more, that applies.
 const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;

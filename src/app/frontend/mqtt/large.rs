@@ -11,16 +11,14 @@ use std::{
 
 use futures::future::BoxFuture;
 use warren_base::delay::Delay;
+use warren_engine::{
+    api::{Command, Handle, LargePayload, Refusal},
+    limits::PAYLOAD_PIECE_BYTES,
+};
 use warren_model::{Data, Room, large::Large};
 
 use super::Uptime;
-use crate::{
-    app::frontend::limits,
-    engine::{
-        api::{Command, Handle, LargePayload, Refusal},
-        limits::PAYLOAD_PIECE_BYTES,
-    },
-};
+use crate::app::frontend::limits;
 
 /// The broker's access to the node's large payloads. Its requests wait neither for each other nor for
 /// envelopes.

@@ -4,10 +4,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use warren_base::rate_limit::Tally;
+use warren_base::{logs, rate_limit::Tally};
 
 use super::Uptime;
-use crate::{app::frontend::limits, base::logs};
+use crate::app::frontend::limits;
 
 /// Why a message was lost. The variants are in the order of [`KINDS`], which describes them.
 #[derive(Clone, Copy)]

@@ -13,6 +13,7 @@
 
 use std::sync::Arc;
 
+use warren_engine::api::LargePayload;
 use warren_model::{
     Data,
     large::reference_in,
@@ -21,7 +22,7 @@ use warren_model::{
 };
 
 use super::{Uptime, publication::Publication, session::SeriesPosition};
-use crate::{app::frontend::limits, engine::api::LargePayload};
+use crate::app::frontend::limits;
 
 pub(super) struct Outbox {
     /// The position of the first batch. The node has answered for all earlier envelopes.

@@ -1,10 +1,10 @@
 //! Decides which topics a client may read and write. The rules come from `--mqtt-acl`, and are applied as
 //! mosquitto applies its ACL file.
 
+use warren_engine::settings::AclLine;
 use warren_model::Pattern;
 
 use super::{packet::has_wildcard, subscriptions};
-use crate::engine::settings::AclLine;
 
 /// One client's topic filters, each with the permission bits that it grants, or 0 for a denial. The first
 /// filter that grants or denies an access decides. The default, without an ACL, allows everything.

@@ -12,7 +12,11 @@ use std::{
 };
 
 use futures::{TryFutureExt, future::BoxFuture};
-use warren_base::faults::{FaultList, Kind, faults};
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    logs,
+};
+use warren_engine::api::{Answer, Handle, Refusal, Reply, RoomClient};
 use warren_model::{
     Content, Room, Timestamp,
     cursor::{Cursor, Step},
@@ -26,12 +30,7 @@ use super::{
     broker::{Broker, Mirror, RoomState, restoring::Restorer},
     losses::Loss,
 };
-use crate::{
-    app::frontend::limits,
-    base::logs,
-    embed::{Reply, RoomClient},
-    engine::api::{Answer, Handle, Refusal},
-};
+use crate::app::frontend::limits;
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
 /// it.

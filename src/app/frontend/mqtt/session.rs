@@ -18,6 +18,8 @@ pub(super) use self::{
     deferred::{Deferred, LogPosition, SeriesPosition, Source},
     record::{put, put_value},
 };
+use warren_engine::api::LargePayload;
+
 use super::{
     Uptime,
     connection::Connection,
@@ -31,7 +33,7 @@ use super::{
     retained::Replays,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
-use crate::{app::frontend::limits, engine::api::LargePayload};
+use crate::app::frontend::limits;
 
 /// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]

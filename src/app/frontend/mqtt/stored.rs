@@ -25,9 +25,12 @@ use libp2p::identity::Keypair;
 use warren_base::{
     errands,
     faults::FaultList,
-    on_thread,
+    files,
+    limits::DISK_SILENCE,
+    logs, on_thread,
     store::{self, StateFile},
 };
+use warren_engine::{backup, node, settings::Config};
 use warren_model::features;
 use warren_private::sealed;
 
@@ -36,11 +39,7 @@ use super::{
     journal::{Journal, frames, wait_until_written},
     room::RoomLink,
 };
-use crate::{
-    app::frontend::limits,
-    base::{files, limits::DISK_SILENCE, logs},
-    engine::{backup, node, settings::Config},
-};
+use crate::app::frontend::limits;
 
 /// Interval between checks of whether a session file has become readable. A check does not touch the disk.
 const UNREADABLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

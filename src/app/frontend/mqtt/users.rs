@@ -4,12 +4,10 @@
 use std::net::IpAddr;
 
 use ring::{digest, pbkdf2};
+use warren_engine::settings::{AclLine, MqttUser};
 
 use super::{Uptime, permissions::Permissions};
-use crate::{
-    app::frontend::limits,
-    engine::settings::{AclLine, MqttUser},
-};
+use crate::app::frontend::limits;
 
 /// Limit on the addresses that are blocked after a wrong password. While it is reached, all addresses that
 /// have never sent a right password are blocked.

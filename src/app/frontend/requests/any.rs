@@ -12,22 +12,17 @@ use std::{
 use futures::FutureExt;
 use tinyjson::JsonValue;
 use warren_base::{flat::FlatMap, mutex::Mutex};
+use warren_engine::{
+    api::{BoardEvent, Candidate, Handle, Presence, Refusal},
+    requests::{KeptStreams, Mode, Order, PAUSES, Request, RequestError, RequestStream},
+};
 use warren_rooms::Announced;
 use warren_tunnels::Service;
 
 use super::{Device, Failed, Requests, SMALL_BYTES};
-use crate::{
-    app::frontend::jobs::{
-        dispatch::exchange::{Greeting, KEEP, KEPT, OFFER},
-        search::{self, Wish},
-    },
-    engine::{
-        api::{
-            Handle, Refusal,
-            boards::{BoardEvent, Candidate, Presence},
-        },
-        requests::{KeptStreams, Mode, Order, PAUSES, Request, RequestError, RequestStream},
-    },
+use crate::app::frontend::jobs::{
+    dispatch::exchange::{Greeting, KEEP, KEPT, OFFER},
+    search::{self, Wish},
 };
 
 /// Requests that follow each other within this time get kept streams. It is also the interval at which the devices

@@ -9,19 +9,17 @@ use async_channel::Receiver;
 use futures::{StreamExt, stream::FuturesUnordered};
 use smol::future::or;
 use warren_base::{optional::run_if, timeout::timeout};
+use warren_engine::{
+    api::Handle,
+    requests::{BUSY, Framed, GONE, Mode, RequestHead, parse_response},
+};
 use warren_model::features::EXEC;
 
 use super::{
     SMALL_BYTES,
     workers::{Incoming, Need, Shortage, Worker, Workers},
 };
-use crate::{
-    app::frontend::jobs::dispatch::exchange::{CLAIM, Greeting, KEEP, KEPT, OFFER, OFFER_TIME},
-    engine::{
-        api::Handle,
-        requests::{BUSY, GONE, Mode, RequestHead, framed::Framed, parse_response},
-    },
-};
+use crate::app::frontend::jobs::dispatch::exchange::{CLAIM, Greeting, KEEP, KEPT, OFFER, OFFER_TIME};
 
 /// How long a worker is held for a caller that has not begun its request.
 const HEAD_TIME: Duration = Duration::from_secs(30);

@@ -19,18 +19,16 @@ use futures::channel::oneshot;
 use libp2p::PeerId;
 use socket2::Socket;
 use warren_base::{mutex::Mutex, timeout::timeout};
+use warren_engine::{
+    Failures,
+    api::{Handle, Refusal, StreamService},
+    requests::{Framed, WORKER_START},
+};
 use warren_model::{grantee::Grantee, naming::Naming};
 use warren_net::internal::transport::readiness::PolledSocket;
 use warren_tunnels::{Call, Calls, Duplex, Failure, Reason, Service, limits::TUNNEL_CHANNELS};
 
-use crate::{
-    app::frontend::passing,
-    engine::{
-        api::{Handle, Refusal, internal::StreamService},
-        boards::failures::Failures,
-        requests::{WORKER_START, framed::Framed},
-    },
-};
+use crate::app::frontend::passing;
 
 /// Maximum number of idle workers of one process that count. It is far more than a machine has cores.
 const IDLE_WORKERS: usize = 1024;

@@ -5,13 +5,11 @@ use std::{io, os::unix::net::UnixStream, path::PathBuf};
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
+use warren_engine::api::Handle;
 use warren_rooms::EventReader;
 
 use super::{ScreenUpdate, Style};
-use crate::{
-    app::frontend::stdio::{Lines, Output},
-    engine::api::Handle,
-};
+use crate::app::frontend::stdio::{Lines, Output};
 
 /// This build saves no typed lines, so it leaves their file where it is.
 pub(crate) fn history_file(former: PathBuf) -> PathBuf {

@@ -11,18 +11,16 @@ use std::{
 
 use async_channel::Receiver;
 use warren_base::{text_input::NOT_TEXT, timeout::timeout};
+use warren_engine::api::{Command, Handle, Refusal};
 use warren_model::{Collector, Invitation, Room, features, limits::TEXT_BYTES, redaction::hide_secrets};
 
 use super::{
     parse::{ParsedLine, invitation, parse},
     pipe::Pipe,
 };
-use crate::{
-    app::frontend::{
-        limits,
-        stdio::{Line, Lines},
-    },
-    engine::api::{Command, Handle, Refusal},
+use crate::app::frontend::{
+    limits,
+    stdio::{Line, Lines},
 };
 
 /// Lines that arrive less than this far apart count as one paste. Each typed line is delayed by this much.

@@ -26,6 +26,10 @@ pub(crate) use self::{
     history::{forget_withdrawn, history_file},
     host::serve_attached,
 };
+use warren_engine::{
+    api::{Command, Handle, MailCommand},
+    logs,
+};
 use warren_model::event::Event;
 use warren_rooms::{EventReader, Item};
 
@@ -35,13 +39,9 @@ use self::{
     view::View,
 };
 use super::{ScreenUpdate, Style};
-use crate::{
-    app::frontend::{
-        limits,
-        stdio::{Lines, Output},
-    },
-    base::logs,
-    engine::api::{Command, Handle, MailCommand},
+use crate::app::frontend::{
+    limits,
+    stdio::{Lines, Output},
 };
 
 pub(super) struct Interactive<'a> {

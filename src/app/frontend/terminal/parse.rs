@@ -4,15 +4,13 @@
 
 use std::time::Instant;
 
+use warren_engine::api::Command;
 use warren_model::{
     Collector, Content, Invitation, InvitationError, Room, features, is_filler, recovery_code::RecoveryCode,
 };
 use warren_rooms::RoomError;
 
-use crate::{
-    app::frontend::commands::{UserCommand, chat},
-    engine::api::Command,
-};
+use crate::app::frontend::commands::{UserCommand, chat};
 
 /// A parsed line.
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]

@@ -3,18 +3,16 @@
 //! The question does not block the chat. A line other than yes or no has its usual effect, and withdraws the
 //! question.
 
+use warren_engine::api::{Command, Handle, MainlineChoice};
 use warren_model::features;
 
 use super::{
     ScreenUpdate,
     parse::{ParsedLine, parse},
 };
-use crate::{
-    app::frontend::{
-        commands::{AnswerContext, UserCommand},
-        mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
-    },
-    engine::api::{Command, Handle, typed::MainlineChoice},
+use crate::app::frontend::{
+    commands::{AnswerContext, UserCommand},
+    mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
 };
 
 #[derive(Default)]

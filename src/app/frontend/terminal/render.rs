@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use libp2p::PeerId;
+use warren_engine::api::{Answer, limits::HISTORY_SHOWN_MOST};
 use warren_model::{
     Message, Nick,
     event::{Event, MailEvent, Transfer, TransferState},
@@ -12,13 +13,10 @@ use warren_model::{
 };
 
 use super::Style;
-use crate::{
-    app::frontend::{
-        commands::AnswerContext,
-        display, json, limits,
-        text::{self, printable},
-    },
-    engine::api::{Answer, limits::HISTORY_SHOWN_MOST},
+use crate::app::frontend::{
+    commands::AnswerContext,
+    display, json, limits,
+    text::{self, printable},
 };
 
 /// Formats an event. Returns `None` if the event is not shown.
@@ -227,18 +225,19 @@ fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use warren_engine::api::Handle;
     use warren_model::{Content, Message};
     use warren_rooms::EventBus;
 
     use super::*;
-    use crate::engine::api::Handle;
 
     #[test]
     #[cfg(all(feature = "history", feature = "private"))]
     fn a_long_absence_shows_its_corrections_and_the_command_for_the_rest() {
+        use warren_engine::api::Command;
         use warren_model::{Links, MessageRef};
 
-        use crate::{app::frontend::commands::chat, engine::api::Command};
+        use crate::app::frontend::commands::chat;
         let line = |number: u8| Message {
             room: "den".parse().expect("valid"),
             author: Some(PeerId::random()),

@@ -8,15 +8,13 @@ use std::time::Instant;
 
 use async_channel::Receiver;
 use warren_base::delay::Delay;
+use warren_engine::api::{Answer, Command, Handle, Refusal, limits::SENDS};
 use warren_model::{Content, Room};
 use warren_private::PrivateError;
 use warren_rooms::{RoomError, SendMode};
 
 use super::{ScreenUpdate, advice, input::Input, pipe::Pipe};
-use crate::{
-    embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
-    engine::api::{Answer, Command, Handle, Refusal, limits::SENDS},
-};
+use crate::embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT};
 
 /// The messages that the node has not answered yet.
 #[derive(Default)]

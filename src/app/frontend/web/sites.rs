@@ -6,8 +6,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use libp2p::PeerId;
+use warren_engine::settings::sites::WebHost;
 
-use crate::{app::frontend::http::Request, engine::settings::sites::WebHost};
+use crate::app::frontend::http::Request;
 
 /// Header fields that only proxies add.
 const PROXY_HEADERS: [&str; 6] =
@@ -98,8 +99,10 @@ fn has_proxy_header(request: &Request) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use warren_engine::settings::sites::web_hosts;
+
     use super::*;
-    use crate::{app::frontend::http::take_request, engine::settings::sites::web_hosts};
+    use crate::app::frontend::http::take_request;
 
     #[test]
     fn localhost_keeps_its_permissions_beside_a_name_that_needs_no_proxy() {

@@ -21,16 +21,13 @@ use tungstenite::{
     Error, Message, WebSocket,
     protocol::{CloseFrame, Role, WebSocketConfig, frame::coding::CloseCode},
 };
-use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
+use warren_base::{delay::Delay, logs, mutex::Mutex, timeout::timeout};
+use warren_engine::api::Handle;
 
-use crate::{
-    app::frontend::{
-        json_lines::{self, Carrier, LineSource, Sink},
-        limits,
-        stdio::Line,
-    },
-    base::logs,
-    engine::api::Handle,
+use crate::app::frontend::{
+    json_lines::{self, Carrier, LineSource, Sink},
+    limits,
+    stdio::Line,
 };
 
 /// Timeout for one write to a WebSocket, of some 32 kB or one long response. The connection of a browser that

@@ -9,13 +9,10 @@ use std::{
 };
 
 use subtle::ConstantTimeEq;
-use warren_base::{faults::FaultList, random, store::StateFile, text_input};
+use warren_base::{faults::FaultList, logs, random, store::StateFile, text_input};
+use warren_engine::limits::WEB_TOKEN_FILE_BYTES;
 
-use crate::{
-    app::frontend::{json::hex, limits},
-    base::logs,
-    engine::limits::WEB_TOKEN_FILE_BYTES,
-};
+use crate::app::frontend::{json::hex, limits};
 
 pub(super) struct Token {
     /// Random bytes in hexadecimal.
@@ -93,8 +90,9 @@ impl fmt::Display for Token {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     #[test]
     fn the_file_keeps_the_token_while_it_is_private_and_whole() {

@@ -70,14 +70,14 @@ mod tests {
     #[test]
     fn each_phrase_is_one_that_the_node_says() {
         let sources = [
-            include_str!("../../../engine/api/advice.rs"),
-            include_str!("../../../engine/contacts.rs"),
+            include_str!("../../../../crates/engine/src/api/advice.rs"),
+            include_str!("../../../../crates/engine/src/contacts.rs"),
             include_str!("../../../../crates/peers/src/meeting/obstacle.rs"),
-            include_str!("../../../engine/node/contacts.rs"),
-            include_str!("../../../engine/node/meeting.rs"),
-            include_str!("../../../engine/node/pairing.rs"),
-            include_str!("../../../engine/node/rooms/pairing.rs"),
-            include_str!("../../../engine/transfers/service.rs"),
+            include_str!("../../../../crates/engine/src/node/contacts.rs"),
+            include_str!("../../../../crates/engine/src/node/meeting.rs"),
+            include_str!("../../../../crates/engine/src/node/pairing.rs"),
+            include_str!("../../../../crates/engine/src/node/rooms/pairing.rs"),
+            include_str!("../../../../crates/engine/src/transfers/service.rs"),
         ];
         let lines = sources.concat();
         let all: String = lines.split("\\\n").map(str::trim_start).collect();

@@ -5,11 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
+use warren_base::files::os_text;
+
 use super::super::{
     CtlError,
     sockets::user_dirs::{DROP_IN, UserDirs, Variables, read, unquote},
 };
-use crate::base::files::os_text;
 
 /// The unit of Debian's package, and the program that it names.
 const TEMPLATE: &str = include_str!("../warren.service");
@@ -196,8 +197,9 @@ fn shell_word(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::{files, testing::TestDir};
+
     use super::*;
-    use crate::base::files::{self, TestDir};
 
     const RUNTIME_DIR: &str = "/run/user/7";
 

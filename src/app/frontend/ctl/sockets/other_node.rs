@@ -10,17 +10,14 @@ use std::{
 };
 
 use rustix::process::geteuid;
+use warren_engine::settings::{
+    Config, IdentitySource, Kept,
+    name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+};
 use warren_model::features;
 
 use super::user_dirs::UserDirs;
-use crate::{
-    app::{config::reload::ReadOptions, frontend::users::User},
-    base::standard_streams::print_error,
-    engine::settings::{
-        Config, IdentitySource, Kept,
-        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
-    },
-};
+use crate::app::{config::reload::ReadOptions, frontend::users::User, standard_streams::print_error};
 
 /// A node on this machine that the user probably means, and whose key the command would not use.
 #[derive(Debug, thiserror::Error)]

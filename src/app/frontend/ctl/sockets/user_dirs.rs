@@ -9,13 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use warren_base::{store, text_input};
+use warren_base::{files::os_text, store, text_input};
+use warren_engine::settings::{IdentitySource, Kept};
 
-use crate::{
-    app::{cli::Line, limits::CONFIG_FILE_BYTES},
-    base::files::os_text,
-    engine::settings::{IdentitySource, Kept},
-};
+use crate::app::{cli::Line, limits::CONFIG_FILE_BYTES};
 
 /// Path of the drop-in, relative to a unit directory. Its name sorts before the `override.conf` of
 /// `systemctl edit`, which therefore takes precedence.
@@ -165,8 +162,9 @@ pub(crate) fn unquote(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::{files, testing::TestDir};
+
     use super::*;
-    use crate::base::files::{self, TestDir};
 
     #[test]
     fn the_managers_variables_are_read_with_their_quotes() {

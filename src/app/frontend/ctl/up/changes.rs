@@ -2,13 +2,11 @@
 
 use tinyjson::JsonValue;
 use warren_base::faults::Kind;
+use warren_engine::settings::{Config, IdentitySource};
 use warren_model::identity;
 
 use super::super::{CtlError, client::ControlClient};
-use crate::{
-    app::frontend::json::{Object, Reading},
-    engine::settings::{Config, IdentitySource},
-};
+use crate::app::frontend::json::{Object, Reading};
 
 /// The result of a reload.
 pub(super) enum Reload {

@@ -7,9 +7,9 @@ use warren_base::faults::Kind;
 use warren_model::{Room, features, leaf};
 
 use super::super::{CtlError, client::ControlClient, limits, service::poll_until};
-use crate::{
-    app::frontend::json::{Object, Reading, value::field},
-    base::standard_streams::waiting,
+use crate::app::{
+    frontend::json::{Object, Reading, value::field},
+    standard_streams::waiting,
 };
 
 /// How long a refusal must persist before it is reported. A hub that has just started refuses until its disk

@@ -20,12 +20,10 @@ use super::{
     },
     Setup,
 };
-use crate::{
-    app::{
-        cli::{Logs, NodeOptions, Restart, Up},
-        frontend::json::{Object, Reading},
-    },
-    base::standard_streams::waiting,
+use crate::app::{
+    cli::{Logs, NodeOptions, Restart, Up},
+    frontend::json::{Object, Reading},
+    standard_streams::waiting,
 };
 
 /// Number of lines that `warren logs` prints by default. They include the node's latest start on a quiet day.

@@ -4,13 +4,11 @@
 //! its hub.
 
 use tinyjson::JsonValue;
+use warren_engine::settings::Kept;
 use warren_model::{features, roster_name::are_alike};
 
 use super::super::{CtlError, client::ControlClient, sockets::user_dirs::read};
-use crate::{
-    app::frontend::json::{Object, Reading},
-    engine::settings::Kept,
-};
+use crate::app::frontend::json::{Object, Reading};
 
 /// Returns a line for the node's nickname, and one for each room in which it has another name.
 pub(super) fn describe(client: &mut ControlClient, kept: Option<&Kept>) -> Result<Vec<String>, CtlError> {

@@ -3,10 +3,10 @@
 use std::net::{Ipv6Addr, UdpSocket};
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
+use warren_engine::settings::transports::everywhere;
 use warren_net::internal::transport::TransportSet;
 
 use super::super::{CtlError, address};
-use crate::engine::settings::transports::everywhere;
 
 /// The addresses at which a family's relay listens, and those that it announces.
 #[derive(Default)]

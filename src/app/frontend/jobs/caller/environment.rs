@@ -9,10 +9,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    app::{cli::Exec, frontend::ctl::CtlError},
-    base::files::os_text,
-};
+use warren_base::files::os_text;
+
+use crate::app::{cli::Exec, frontend::ctl::CtlError};
 
 /// The variables that cargo, nextest and meson set for a test, and those that Rust's test harness reads.
 const PASSED: &str = "CARGO_PKG_AUTHORS CARGO_PKG_DESCRIPTION CARGO_PKG_HOMEPAGE CARGO_PKG_LICENSE \

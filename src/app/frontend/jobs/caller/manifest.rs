@@ -19,21 +19,20 @@ use std::{
 use prost::Message;
 
 pub(super) use self::contents::{Source, Uploads};
+use warren_base::files::os_text;
+
 use self::{contents::Contents, libraries::Libraries};
 use super::{environment, notices, terminal};
-use crate::{
-    app::{
-        cli::Exec,
-        frontend::{
-            ctl::{CtlError, pubsub::seconds},
-            jobs::{
-                executable::Executable,
-                places::place_of,
-                wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
-            },
+use crate::app::{
+    cli::Exec,
+    frontend::{
+        ctl::{CtlError, pubsub::seconds},
+        jobs::{
+            executable::Executable,
+            places::place_of,
+            wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
         },
     },
-    base::files::os_text,
 };
 
 /// Time limit of an upload, unless `--wait` and `--timeout` together bound the call. It suffices for 200 MB at

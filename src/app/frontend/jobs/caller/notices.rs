@@ -5,12 +5,12 @@
 
 use std::{fs::File, io::Write, sync::OnceLock};
 
-use warren_base::mutex::Mutex;
+use warren_base::{files::os_text, mutex::Mutex};
 use warren_model::redaction::hide_secrets;
 
-use crate::{
-    app::frontend::{ctl::CtlError, json::Object},
-    base::{files::os_text, standard_streams::print_error},
+use crate::app::{
+    frontend::{ctl::CtlError, json::Object},
+    standard_streams::print_error,
 };
 
 /// The file of `--report`. It is global, since a process runs only one command.

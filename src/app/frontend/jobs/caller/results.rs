@@ -13,9 +13,10 @@ use rustix::{
     fs::{AtFlags, FileType, Mode, OFlags},
     io::Errno,
 };
+use warren_base::files;
 use warren_model::label;
 
-use crate::{app::frontend::jobs::wire, base::files};
+use crate::app::frontend::jobs::wire;
 
 pub(super) struct Results<'a> {
     /// The values of `--fetch`.
@@ -115,8 +116,9 @@ pub(super) fn folder_of(name: &str, peer: &str) -> String {
 mod tests {
     use std::{fs, os::unix::fs::symlink};
 
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     fn receive(dir: &Path, named: &str, path: &str) -> io::Result<()> {
         let named = [named.as_bytes().to_vec()];

@@ -13,12 +13,12 @@ use smol::future::block_on;
 use warren_base::on_thread;
 
 use super::terminal;
-use crate::{
-    app::frontend::jobs::{
+use crate::app::{
+    frontend::jobs::{
         WAS_INTERRUPTED,
         wire::{FrameWriter, Kind, SIGNALS},
     },
-    base::signals::is_ignored,
+    signals::is_ignored,
 };
 
 /// The number of the signal that has made this process abandon its job, or 0.

@@ -9,16 +9,16 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::channel::oneshot;
 use smol::future::block_on;
-use warren_base::{mutex::Mutex, on_thread, timeout::timeout};
+use warren_base::{
+    files::{self, os_text},
+    mutex::Mutex,
+    on_thread,
+    timeout::timeout,
+};
+use warren_engine::error_stream::write_error;
 
 use super::manifest::{Manifest, Source};
-use crate::{
-    app::frontend::jobs::wire::{FrameWriter, Kind, PIECE_BYTES},
-    base::{
-        error_stream::write_error,
-        files::{self, os_text},
-    },
-};
+use crate::app::frontend::jobs::wire::{FrameWriter, Kind, PIECE_BYTES};
 
 /// The level of DEFLATE. Higher levels take much longer, and shrink a test program by only a few per cent.
 const COMPRESSION_LEVEL: u8 = 2;

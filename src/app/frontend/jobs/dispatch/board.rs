@@ -12,18 +12,12 @@ use std::{
 
 use libp2p::PeerId;
 use socket2::Socket;
-use warren_base::delay::Delay;
+use warren_base::{delay::Delay, logs};
+use warren_engine::api::{BoardEvent, Handle, Hold, Terms};
 
 use super::{
     exchange::{Greeting, HEARTBEAT, RELEASE},
     pooled::{Admission, HolderCall},
-};
-use crate::{
-    base::logs,
-    engine::api::{
-        Handle,
-        boards::{BoardEvent, Hold, Terms},
-    },
 };
 
 /// How long after its time limit a job is ended. The caller, whose clock may have started a moment later, then

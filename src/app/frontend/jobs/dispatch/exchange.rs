@@ -24,9 +24,8 @@
 
 use std::time::Duration;
 
+use warren_engine::settings::jobs::TimeLimits;
 use warren_model::profile;
-
-use crate::engine::settings::jobs::TimeLimits;
 
 /// How long a worker is held for a caller. The caller's node answers at once, so this allows for a round trip
 /// and some lost packets. A board also accepts a later claim, which may then have to wait for a worker.

@@ -8,9 +8,10 @@ use object::{
     elf::{self, FileHeader32, FileHeader64},
     read::elf::{FileHeader, ProgramHeader, SectionHeader},
 };
+use warren_base::files::os_text;
 
 use super::Executable;
-use crate::{app::frontend::jobs::wire::path_of, base::files::os_text};
+use crate::app::frontend::jobs::wire::path_of;
 
 // From the "Addenda to the ABI for the Arm Architecture", section "Build attributes".
 const TAG_CPU_ARCH: u64 = 6;
@@ -91,8 +92,9 @@ fn arm_version(header: &FileHeader32<Endianness>, data: Data<'_>) -> Option<u64>
 mod tests {
     use std::fs;
 
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     /// Builds a 32-bit little-endian ELF file whose only section has the ARM attributes for this version.
     fn arm_program(version: u8) -> Vec<u8> {

@@ -36,18 +36,15 @@ use rustix::{
     process::{self, Pid},
     stdio,
 };
-use warren_base::on_thread;
+use warren_base::{files::os_text, on_thread};
 
 use self::supervisor::{Node, Supervisor, send_report};
 use super::{catch_signals, descendants};
-use crate::{
-    app::frontend::{
-        ctl::any::release_hold,
-        jobs::caller::{FAILED, notices},
-        json::{self, Object, Reading},
-        passing,
-    },
-    base::files::os_text,
+use crate::app::frontend::{
+    ctl::any::release_hold,
+    jobs::caller::{FAILED, notices},
+    json::{self, Object, Reading},
+    passing,
 };
 
 /// The only argument with which `warren` is the guard of a hold.

@@ -1,11 +1,10 @@
 //! Looks up the user that jobs run as.
 
-use crate::{
-    app::frontend::{
-        jobs::port_guard::{NOBODY, default_confined_user},
-        users::User,
-    },
-    base::files,
+use warren_base::files;
+
+use crate::app::frontend::{
+    jobs::port_guard::{NOBODY, default_confined_user},
+    users::User,
 };
 
 /// The groups through which distributions give access to hardware.

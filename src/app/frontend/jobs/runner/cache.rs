@@ -15,15 +15,12 @@ use std::{
 };
 
 use ring::digest::{Context, SHA256};
-use warren_base::{flat::FlatMap, on_thread, store::Disk};
+use warren_base::{files, flat::FlatMap, on_thread, store::Disk};
+use warren_engine::transfers::check_space;
 
-use crate::{
-    app::frontend::{
-        jobs::wire::{self, FileEntry, JOB_FILES},
-        json::hex,
-    },
-    base::files,
-    engine::transfers::check_space,
+use crate::app::frontend::{
+    jobs::wire::{self, FileEntry, JOB_FILES},
+    json::hex,
 };
 
 /// Maximum number of cached files. It limits the memory of the index, and the inodes that tiny files take.
@@ -254,8 +251,9 @@ fn mark_verified(file: &File) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     fn entry(content: &str) -> FileEntry {
         let hash = ring::digest::digest(&SHA256, content.as_bytes()).as_ref().to_vec();

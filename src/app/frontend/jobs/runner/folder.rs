@@ -19,15 +19,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use warren_base::mutex::Mutex;
+use warren_base::{files::os_text, mutex::Mutex};
 
 use super::{Account, cache::Cache, plan::Plan};
-use crate::{
-    app::frontend::jobs::{
+use crate::app::{
+    frontend::jobs::{
         places::under,
         wire::{FileEntry, path_of},
     },
-    base::{files::os_text, standard_streams::print_error},
+    standard_streams::print_error,
 };
 
 /// The beginning of the name of a folder whose job has not ended.

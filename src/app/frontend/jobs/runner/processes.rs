@@ -18,7 +18,7 @@ use rustix::{
 };
 use warren_base::mutex::Mutex;
 
-use crate::base::standard_streams::print_error;
+use crate::app::standard_streams::print_error;
 
 /// The environment variable that has a job's working directory. It identifies the processes of a job that is not
 /// confined, after their init and their runner were killed.

@@ -15,19 +15,16 @@ use rustix::{
     fs::OFlags,
     io::Errno,
 };
-use warren_base::on_thread;
+use warren_base::{files, on_thread};
 
 use super::{
     folder::{JobDir, SPARE_PREFIX},
     space::HistoryLock,
     workspace::Spare,
 };
-use crate::{
-    app::frontend::jobs::{
-        places::under,
-        wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
-    },
-    base::files,
+use crate::app::frontend::jobs::{
+    places::under,
+    wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
 };
 
 /// Maximum number of bytes that are read from an output after the job's end. No pipe holds more, by default.

@@ -18,12 +18,12 @@ use rustix::{
     fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags},
     io::Errno,
 };
+use warren_base::files;
 
 use super::{
     mounts::{self, Mount},
     privacy::{Visitor, is_public},
 };
-use crate::base::files;
 
 /// A survey takes at most half of its user's inotify watches, since jobs and other programs need some too.
 const WATCHES_DIVISOR: usize = 2;
@@ -313,8 +313,9 @@ fn freshness_by_time(metadata: &Metadata) -> Freshness {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     /// Lists the entries below `dir`, and among them the outermost ones that other users may not read.
     fn list(dir: &Path, is_open: bool, all: &mut Vec<PathBuf>, closed: &mut BTreeSet<PathBuf>) {

@@ -20,6 +20,7 @@ use std::{
 
 use prost::Message;
 use warren_base::{mutex::Mutex, store};
+use warren_engine::transfers::check_space;
 
 use super::{
     Account,
@@ -31,10 +32,7 @@ use super::{
     processes,
     survey::Survey,
 };
-use crate::{
-    app::frontend::jobs::wire::{self, FileEntry, Job, Kind, Listing, PAYLOAD_BYTES},
-    engine::transfers::check_space,
-};
+use crate::app::frontend::jobs::wire::{self, FileEntry, Job, Kind, Listing, PAYLOAD_BYTES};
 
 /// How long a runner waits for its predecessor, which may still be cleaning up after a node that was killed.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
@@ -187,8 +185,9 @@ fn lacking<'a>(entries: &'a [FileEntry], plan: &Plan, dir: &JobDir) -> Vec<Optio
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     #[test]
     fn a_directory_with_other_files_is_left_alone() {

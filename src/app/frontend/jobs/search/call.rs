@@ -3,14 +3,12 @@
 use std::{future::poll_fn, io::Read, sync::Arc};
 
 use libp2p::PeerId;
+use warren_engine::api::Handle;
 use warren_model::profile;
 use warren_net::internal::transport::readiness::PolledSocket;
 use warren_tunnels::{Failure, OpenChannel, Reason, Service};
 
-use crate::{
-    app::frontend::jobs::dispatch::exchange::{Greeting, Request},
-    engine::api::Handle,
-};
+use crate::app::frontend::jobs::dispatch::exchange::{Greeting, Request};
 
 /// A call at a device that has greeted. Dropping it closes the call.
 pub(super) struct OpenCall {

@@ -19,6 +19,10 @@ use std::{
 use libp2p::PeerId;
 use smol::future::or;
 use warren_base::{delay::Delay, mutex::Mutex, timeout::timeout};
+use warren_engine::{
+    api::Handle,
+    settings::jobs::{ABSENCE, STOP_TIME},
+};
 use warren_net::internal::transport::readiness::PolledSocket;
 use warren_tunnels::{Reason, Service};
 
@@ -28,15 +32,9 @@ use super::{
     lease::{Cause, Lease},
     write,
 };
-use crate::{
-    app::frontend::{
-        jobs::dispatch::exchange::{HEARTBEAT, RELEASE, Request},
-        json::Object,
-    },
-    engine::{
-        api::Handle,
-        settings::jobs::{ABSENCE, STOP_TIME},
-    },
+use crate::app::frontend::{
+    jobs::dispatch::exchange::{HEARTBEAT, RELEASE, Request},
+    json::Object,
 };
 
 /// Interval between heartbeats.

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use warren_engine::settings::jobs::{ABSENCE, has_passed, lease_time};
 use warren_model::clocks::Stopwatch;
-
-use crate::engine::settings::jobs::{ABSENCE, has_passed, lease_time};
 
 /// The time that a board has granted to a hold. It also passes while this machine is suspended.
 pub(super) struct Lease {

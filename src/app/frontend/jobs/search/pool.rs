@@ -10,17 +10,15 @@ mod reasons;
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
+use warren_engine::{
+    api::{Candidate, Candidates, Presence, Suspect},
+    settings::jobs::ABSENCE,
+};
 use warren_model::profile::Profile;
 use warren_rooms::Announced;
 use warren_tunnels::Reason;
 
-use crate::{
-    app::frontend::jobs::dispatch::exchange::Greeting,
-    engine::{
-        api::boards::{Candidate, Candidates, Presence, Suspect},
-        settings::jobs::ABSENCE,
-    },
-};
+use crate::app::frontend::jobs::dispatch::exchange::Greeting;
 
 /// Maximum number of devices that one search has calls at. Each call takes two file descriptors.
 const OPEN_CALLS: usize = 32;

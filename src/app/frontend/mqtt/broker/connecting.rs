@@ -5,20 +5,18 @@
 
 use std::time::Duration;
 
+use warren_engine::settings::{AclLine, MqttUser};
 use warren_model::series::Value;
 
 use super::{Broker, RoomState};
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            connection::Connection,
-            device::Device,
-            packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
-            session::Session,
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        connection::Connection,
+        device::Device,
+        packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
+        session::Session,
     },
-    engine::settings::{AclLine, MqttUser},
 };
 
 /// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.

@@ -9,16 +9,13 @@ use std::{
     time::Duration,
 };
 
+use warren_engine::api::{Handle, Refusal, Reply, RoomClient};
 use warren_history::Walk;
 use warren_model::{Message, Room};
 use warren_rooms::Retained;
 
 use super::{Broker, Provenance, version};
-use crate::{
-    app::frontend::mqtt::{losses::Loss, retained::Replay},
-    embed::{Reply, RoomClient},
-    engine::api::{Handle, Refusal},
-};
+use crate::app::frontend::mqtt::{losses::Loss, retained::Replay};
 
 /// Reads the room's retained messages. It is a separate client of the node, so that its requests do not wait
 /// behind an envelope.

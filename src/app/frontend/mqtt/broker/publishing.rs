@@ -7,23 +7,21 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
+use warren_engine::api::Refusal;
 use warren_model::{Data, series::Value};
 
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            Uptime,
-            connection::{Connection, Incoming, Receipt},
-            large::Request,
-            losses::Loss,
-            packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
-            publication::Publication,
-            subscriptions::{QOS, SYSTEM},
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        Uptime,
+        connection::{Connection, Incoming, Receipt},
+        large::Request,
+        losses::Loss,
+        packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
+        publication::Publication,
+        subscriptions::{QOS, SYSTEM},
     },
-    engine::api::Refusal,
 };
 
 /// How long a large packet waits for memory before it is refused. The large packets of all connections

@@ -7,16 +7,13 @@ use std::{
     task::{Context, Poll},
 };
 
+use warren_engine::api::{Handle, Reply, RoomClient};
 use warren_model::Room;
 
 use super::Broker;
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{losses::Loss, publication::Publication, session::Source},
-    },
-    embed::{Reply, RoomClient},
-    engine::api::Handle,
+use crate::app::frontend::{
+    limits,
+    mqtt::{losses::Loss, publication::Publication, session::Source},
 };
 
 /// Requests shed payloads. It is a separate client of the node, so that its requests do not wait behind a

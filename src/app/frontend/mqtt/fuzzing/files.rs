@@ -1,17 +1,14 @@
 //! What `tests/fuzz` puts into the broker's files.
 
-use warren_base::base64;
+use warren_base::{base64, files::os_text};
+use warren_engine::settings::{MqttFiles, mqtt::MqttPaths};
 use warren_model::{Timestamp, cursor::Cursor};
 use warren_net::internal::fuzzing::{key, parsed, texts, with_file};
 
 use super::{play, samples, start};
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::journal::frames::{self, Frames},
-    },
-    base::files::os_text,
-    engine::settings::{MqttFiles, mqtt::MqttPaths},
+use crate::app::frontend::{
+    limits,
+    mqtt::journal::frames::{self, Frames},
 };
 
 /// Reads the input as the record in `mqtt-sessions` and as a commit in `mqtt-journal`, both behind their encryption.

@@ -7,21 +7,19 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
+use warren_engine::api::{LargePayload, Refusal};
 use warren_model::large::Large;
 
 use super::{Delivery, DeliveryOptions, Queue};
-use crate::{
-    app::frontend::{
-        limits,
-        mqtt::{
-            connection::Connection,
-            large::Payloads,
-            losses::{Loss, Losses},
-            publication::Publication,
-            retained::{Replay, Retained},
-        },
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        connection::Connection,
+        large::Payloads,
+        losses::{Loss, Losses},
+        publication::Publication,
+        retained::{Replay, Retained},
     },
-    engine::api::{LargePayload, Refusal},
 };
 
 /// Delay before the large payload of a retained message is requested again.

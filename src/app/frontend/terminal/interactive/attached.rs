@@ -10,7 +10,8 @@ use std::{
 use libp2p::PeerId;
 use smol::future;
 use tinyjson::JsonValue;
-use warren_base::{delay::Delay, timeout::timeout};
+use warren_base::{delay::Delay, files::os_text, timeout::timeout};
+use warren_engine::api::{Command, Refusal};
 use warren_model::limits::TEXT_BYTES;
 use warren_rooms::RoomError;
 
@@ -19,8 +20,8 @@ use super::{
     terminal::Terminal,
     words::Completions,
 };
-use crate::{
-    app::frontend::{
+use crate::app::{
+    frontend::{
         commands::chat,
         json::{self, Object, Reading, value::string},
         limits,
@@ -28,8 +29,7 @@ use crate::{
         terminal::wants_colour,
         text::printable,
     },
-    base::{files::os_text, signals::Signals},
-    engine::api::{Command, Refusal},
+    signals::Signals,
 };
 
 /// Interval between attempts to reconnect to a stopped node. It is short, so that a restart seems immediate.

@@ -10,15 +10,17 @@ use std::{
 };
 
 use rustix::fs::OFlags;
-use warren_base::errands::{self, Errands};
+use warren_base::{
+    errands::{self, Errands},
+    files,
+    limits::DISK_PATIENCE,
+    logs,
+};
+use warren_engine::api::Handle;
 use warren_model::{event::Event, redaction::hide_keys};
 use warren_rooms::Item;
 
-use crate::{
-    app::frontend::limits,
-    base::{files, limits::DISK_PATIENCE, logs},
-    engine::api::Handle,
-};
+use crate::app::frontend::limits;
 
 /// Size to which the line editor's history file is limited when it is loaded.
 const EDITOR_BYTES: usize = 64 * 1024;
@@ -181,8 +183,9 @@ impl Drop for LineHistory {
 
 #[cfg(test)]
 mod tests {
+    use warren_base::testing::TestDir;
+
     use super::*;
-    use crate::base::files::TestDir;
 
     #[test]
     fn the_latest_lines_are_kept() {

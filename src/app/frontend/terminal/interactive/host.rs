@@ -18,6 +18,8 @@ use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 use async_channel::{Receiver, Sender};
 use smol::future;
 use tinyjson::JsonValue;
+use warren_base::logs;
+use warren_engine::api::{Answer, Command, Handle};
 use warren_model::{
     Room,
     event::{Event, MailEvent, MailState, TransferState},
@@ -27,16 +29,12 @@ use warren_model::{
 use warren_rooms::{Earlier, EventReader, Item, Paging, limits::CONTROL_EVENT_BYTES};
 
 use super::{mark_typing, view::View, withdrawn_text};
-use crate::{
-    app::frontend::{
-        commands::chat,
-        json::{self, Object, Reading, value::string},
-        limits,
-        stdio::{Line, Lines, Output},
-        terminal::{AttachedTerminal, ScreenUpdate, Style, input::Source, read, report_no_members},
-    },
-    base::logs,
-    engine::api::{Answer, Command, Handle},
+use crate::app::frontend::{
+    commands::chat,
+    json::{self, Object, Reading, value::string},
+    limits,
+    stdio::{Line, Lines, Output},
+    terminal::{AttachedTerminal, ScreenUpdate, Style, input::Source, read, report_no_members},
 };
 
 /// The node's state for one attached terminal.

@@ -12,15 +12,14 @@ use std::{
 
 use prost::Message;
 use ring::digest::{SHA256, digest};
+use warren_base::files::os_text;
+use warren_engine::files;
 
 use super::{hashes::Hashes, resolve};
-use crate::{
-    app::frontend::jobs::{
-        caller::notices,
-        places::{place_of, under},
-        wire::{FileEntry, JOB_FILES, Job, Listing, PAYLOAD_BYTES, bytes_of},
-    },
-    base::files::{self, os_text},
+use crate::app::frontend::jobs::{
+    caller::notices,
+    places::{place_of, under},
+    wire::{FileEntry, JOB_FILES, Job, Listing, PAYLOAD_BYTES, bytes_of},
 };
 
 /// Maximum size of all files of a job. More is most likely a mistake, such as `--send` of a whole `target`.

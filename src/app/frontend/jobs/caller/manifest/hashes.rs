@@ -14,13 +14,11 @@ use std::{
 };
 
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use warren_engine::files;
 
-use crate::{
-    app::frontend::jobs::{
-        user_cache_dir,
-        wire::{self, JOB_FILES},
-    },
-    base::files,
+use crate::app::frontend::jobs::{
+    user_cache_dir,
+    wire::{self, JOB_FILES},
 };
 
 /// A file's device, inode, size, and the times of its last modification and its last change.

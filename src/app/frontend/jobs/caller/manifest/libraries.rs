@@ -7,14 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::files::os_text;
+
 use super::resolve;
-use crate::{
-    app::frontend::jobs::{
-        executable::Executable,
-        places::{is_system_path, place_of},
-        wire::{LIBRARY_PATH, PathVariable, bytes_of},
-    },
-    base::files::os_text,
+use crate::app::frontend::jobs::{
+    executable::Executable,
+    places::{is_system_path, place_of},
+    wire::{LIBRARY_PATH, PathVariable, bytes_of},
 };
 
 /// The beginnings of the names of the C library's parts, which have to match the board's loader.

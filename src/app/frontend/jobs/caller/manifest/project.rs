@@ -7,11 +7,10 @@ use std::{
     process::{Command, Stdio},
 };
 
+use warren_base::files::{self, os_text};
+
 use super::hashes;
-use crate::{
-    app::frontend::jobs::wire::path_of,
-    base::files::{self, os_text},
-};
+use crate::app::frontend::jobs::wire::path_of;
 
 const CARGO_MANIFEST: &str = "Cargo.toml";
 

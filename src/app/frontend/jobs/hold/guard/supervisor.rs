@@ -16,17 +16,15 @@ use rustix::{
     process::{self, Pid, Signal, WaitOptions, WaitStatus},
 };
 use warren_base::on_thread;
+use warren_engine::settings::jobs::STOP_TIME;
 use warren_model::clocks::Stopwatch;
 
-use crate::{
-    app::frontend::{
-        jobs::{
-            caller::{FAILED, SIGNALLED, TIMED_OUT},
-            hold::descendants,
-        },
-        json::{self, Object, Reading},
+use crate::app::frontend::{
+    jobs::{
+        caller::{FAILED, SIGNALLED, TIMED_OUT},
+        hold::descendants,
     },
-    engine::settings::jobs::STOP_TIME,
+    json::{self, Object, Reading},
 };
 
 /// Interval at which the guard reads its clock. After a suspension of the machine, the command may run this long.

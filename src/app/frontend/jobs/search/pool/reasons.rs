@@ -1,11 +1,11 @@
 //! Tells the user what a search waits for, or why it has failed.
 
+use warren_engine::api::{Candidate, Exclusion, Presence};
 use warren_model::label;
 use warren_rooms::Announced;
 use warren_tunnels::Reason;
 
 use super::{Device, Goal, Pool, State, lacks_runner, profile_of};
-use crate::engine::api::boards::{Candidate, Exclusion, Presence};
 
 /// Maximum number of devices that a message lists.
 const LISTED_DEVICES: usize = 20;

@@ -1,0 +1,411 @@
+//! The interface between a running node and its frontends, such as the terminal, the control socket and MQTT.
+//!
+//! A frontend holds a [`Handle`], through which it sends [`Command`]s, receives one [`Answer`] for each, and
+//! subscribes to [`Event`]s. It has no other access to the node. Each handle is one client of the node.
+//!
+//! Code that needs the content of an answer calls a typed method of [`Handle`]. The methods for commands are in
+//! [`typed`], and the methods for requests that no user can give are in [`internal`].
+
+pub(crate) mod advice;
+mod attachments;
+pub(crate) mod boards;
+mod broker;
+mod command;
+mod contacts;
+pub(crate) mod devices;
+pub(crate) mod directions;
+pub(crate) mod internal;
+mod large;
+pub mod limits;
+mod mail;
+mod mainline;
+mod pairing;
+mod part;
+mod payload;
+mod proxies;
+mod refusal;
+mod requests;
+pub(crate) mod room_client;
+pub(crate) mod roster;
+pub(crate) mod route;
+mod scanning;
+#[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
+pub(crate) mod snapshot;
+mod status;
+pub(crate) mod transfers;
+mod tunnels;
+pub(crate) mod typed;
+
+pub use self::{
+    advice::{Forwarding, NOTHING_TO_DO, remedy},
+    boards::{
+        BoardCommand, BoardEvent, Candidate, Candidates, Exclusion, Hold, HoldStatus, Presence, Scope,
+        Suspect, Terms,
+    },
+    command::{Answer, ClientTask, Command, RoomLinks, Storage, Visit},
+    contacts::{ContactCommand, Holder},
+    devices::{DeviceFault, DeviceRole, DeviceStatus, Granted, LeafAlerts, NoLeaf, PeerAccess},
+    directions::bootstrap_option,
+    internal::{InternalRequest, StreamService},
+    mail::MailCommand,
+    mainline::MainlineStatus,
+    pairing::PairRequest,
+    part::{Part, Upload},
+    payload::{LargePayload, PayloadCommand},
+    refusal::Refusal,
+    requests::Queued,
+    room_client::{Reply, RoomClient},
+    roster::{
+        DroppedCommands, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, Recovery, Removal,
+        RemovalEffects, RemoveOptions, RosterAnswer, RosterChange, RosterCommand,
+    },
+    route::{Pong, WhyRelayed, describe_throttling},
+    status::{Diagnosis, PeerInfo},
+    transfers::{FileCommand, UploadDetails, obstacle},
+    tunnels::{ForwardCommand, Session, TunnelCommand},
+    typed::{Joined, MainlineChoice, SentMessages},
+};
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+use warren_rooms::{ReviseAction, limits::EVENT_BYTES};
+
+use async_channel::{Receiver, Sender};
+use warren_model::event::Event;
+use warren_rooms::{EventBus, EventReader, RoomError};
+
+pub(crate) use self::command::{HAS_REMOVAL, Neglected};
+pub use self::{advice::Picture, requests::Requests, snapshot::*};
+pub(crate) use self::{payload::Pieces, requests::Request};
+use warren_base::{
+    faults::FaultList,
+    on_thread,
+    store::{StateFile, Written},
+};
+use warren_model::{Nick, Room, features, leaf::LeafRoom, space::BrokerStorage};
+use warren_rooms::limits::CONTROL_EVENT_BYTES;
+
+use self::large::Prepared;
+
+/// The channel for the answer to a command.
+pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
+
+/// A frontend's handle to the node. It is cheap to clone, and each clone counts as a separate client.
+#[derive(Clone)]
+pub struct Handle {
+    requests: requests::RequestSender,
+    /// Stops the node. This is a separate channel, because requests may wait behind a message for a slow peer.
+    stop: Sender<()>,
+    /// Requests metrics. This is a separate channel, because metrics matter most while requests are blocked.
+    snapshots: SnapshotSender,
+    event_bus: EventBus,
+    changes: Arc<AtomicUsize>,
+    /// The active faults. The list outlives the node.
+    pub faults: FaultList,
+    /// Whether the client is an operator, which may do less than the web page.
+    is_operator: bool,
+    /// Whether the client is a web page that may pair and grant permissions.
+    may_grant: bool,
+    /// Whether the client's access is limited: it includes neither granting permissions nor downloading
+    /// files.
+    is_limited: bool,
+    /// Whether the client may edit, delete and unsend the node's messages.
+    may_edit: bool,
+    /// Maximum size in bytes of a large payload that the node holds.
+    max_large_payload_bytes: usize,
+    /// The address at which the node serves its pages, and the origin of the first `--web-host`.
+    pub pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
+}
+
+/// The node's end of the channels that all handles share.
+#[derive(Debug)]
+pub struct Inbox {
+    /// The commands and internal requests of all clients.
+    pub requests: Requests,
+    /// Receives the signal of `Handle::stop`.
+    pub stop: Receiver<()>,
+    /// Receives the requests for metrics.
+    pub snapshots: SnapshotReceiver,
+    /// See [`Handle::changes`].
+    pub changes: Arc<AtomicUsize>,
+}
+
+impl Handle {
+    /// Creates the first handle, and the inbox from which the node reads.
+    pub fn new(event_bus: EventBus) -> (Self, Inbox) {
+        let (requests, requests_in) = requests::queue(limits::SENDS);
+        let (stop, stop_in) = async_channel::bounded(1);
+        let (snapshots, snapshots_in) = snapshot_channel();
+        let changes = Arc::<AtomicUsize>::default();
+        let inbox =
+            Inbox { requests: requests_in, stop: stop_in, snapshots: snapshots_in, changes: changes.clone() };
+        (
+            Self {
+                requests,
+                stop,
+                snapshots,
+                event_bus,
+                changes,
+                faults: warren_model::redaction::fault_list(),
+                is_operator: false,
+                may_grant: false,
+                is_limited: false,
+                may_edit: true,
+                max_large_payload_bytes: 0,
+                pages: Arc::default(),
+            },
+            inbox,
+        )
+    }
+
+    /// If `is_limited`, the handle of a web page or an operator can neither grant permissions nor download
+    /// files.
+    pub fn limited(self, is_limited: bool) -> Self {
+        Handle { is_limited, ..self }
+    }
+
+    /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
+    pub fn stop(&self) {
+        // A full channel means that the node was stopped before.
+        let _ = self.stop.try_send(());
+    }
+
+    /// Counts the events that may have changed the node's state. While the count stays the same, so does the peer that
+    /// a name means.
+    pub fn changes(&self) -> usize {
+        self.changes.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the node has ended.
+    pub async fn ended(&self) {
+        self.requests.closed().await;
+    }
+
+    /// Returns a joined room (by default the first), and whether it is private. This does not wait for the node.
+    pub fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
+        self.event_bus.room(room)
+    }
+
+    /// Checks whether a command that names no room may use the first joined room, and returns the refusal if
+    /// not. This does not wait for the node.
+    pub fn check_default(&self) -> Result<(), Refusal> {
+        Ok(self.event_bus.check_default()?)
+    }
+
+    /// Whether the node is in a private room of this name.
+    pub fn is_private(&self, room: &Room) -> bool {
+        matches!(self.room(Some(room)), Some((_, true)))
+    }
+
+    /// Returns the latest state of the history for the MQTT server. This does not wait for the node.
+    pub fn broker_storage(&self) -> Option<BrokerStorage> {
+        self.event_bus.broker_storage()
+    }
+
+    /// Returns the node's state as a leaf of `room`, if it is one. This does not wait for the node.
+    pub fn leaf(&self, room: &Room) -> Option<LeafRoom> {
+        self.event_bus.leaf().filter(|leaf| leaf.room == *room)
+    }
+
+    /// Returns how many texts of `--publish` the node has sent, even after it has ended.
+    pub fn configured_texts_sent(&self) -> usize {
+        self.event_bus.configured_texts_sent()
+    }
+
+    /// Returns a handle for one of the node's own tasks. That handle does not keep the node running: the node
+    /// stops when all other handles are dropped.
+    pub fn internal(&self) -> Self {
+        // The node runs for as long as a sender of its `stop` channel exists, so this handle gets a dummy.
+        let (dummy_stop, _) = async_channel::bounded(1);
+        Handle { stop: dummy_stop, ..self.clone() }
+    }
+
+    /// Returns the user's nickname, and the user's name in the roster of a private room. This does not wait
+    /// for the node.
+    pub fn own_names(&self) -> [Option<Nick>; 2] {
+        self.event_bus.own_names()
+    }
+
+    /// Subscribes to all events from now on.
+    pub fn subscribe(&self) -> EventReader {
+        self.subscribe_limited(EVENT_BYTES)
+    }
+
+    /// Like [`Self::subscribe`], but queues at most `bytes` bytes of events. Use it for one of many readers.
+    pub fn subscribe_limited(&self, bytes: usize) -> EventReader {
+        self.event_bus.subscribe(bytes, self.requests.client())
+    }
+
+    /// Like [`Self::subscribe_limited`], but the queue does not grow when the client follows a room.
+    pub fn subscribe_with_fixed_limit(&self, bytes: usize) -> EventReader {
+        let events = self.subscribe_limited(bytes);
+        events.0.lock().queue.has_fixed_limit = true;
+        events
+    }
+}
+
+impl Handle {
+    /// Marks this handle and its clones as those of an operator on another machine.
+    pub fn for_operator(self) -> Self {
+        Handle { is_operator: true, may_edit: false, ..self }
+    }
+
+    /// Sets whether the client, a web page, may edit and delete the node's messages.
+    pub fn with_may_edit(self, may_edit: bool) -> Self {
+        Handle { may_edit, ..self }
+    }
+
+    /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
+    /// This never revokes that permission.
+    pub fn with_may_grant(self, may_grant: bool) -> Self {
+        let gains_permission = may_grant && !self.is_limited;
+        Handle { may_grant: self.may_grant || gains_permission, ..self }
+    }
+
+    /// Sets whether new readers skip [`Event::History`], until their client chooses otherwise.
+    pub fn set_live_default(&self, is_live: bool) {
+        self.event_bus.set_live_default(is_live);
+    }
+
+    /// Creates a new client that is subscribed to the events that `wants` selects. The client receives the
+    /// messages of a room only if it follows that room (`Command::Follow`). Its queue of events has the same
+    /// limit as that of a client of the control socket.
+    pub fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
+        let client = self.clone();
+        let events = self.event_bus.subscribe_to(CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
+        (client, events)
+    }
+
+    /// Closes the event streams from [`Self::subscribe_to`] that follow `room`.
+    pub fn end_followers(&self, room: &Room) {
+        self.event_bus.end_followers(room);
+    }
+
+    /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
+    /// paces a publisher.
+    pub async fn request(&self, command: Command) -> Result<Answer, Refusal> {
+        let answer = self.enqueue(command).await?;
+        answer.recv().await.unwrap_or(Err(Refusal::Ended))
+    }
+
+    /// Queues a command and returns the receiver of its answer, so that a frontend can pipeline commands.
+    /// Answers arrive in the order of the commands.
+    pub fn enqueue(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
+        let is_remote = false;
+        self.enqueue_as(command, is_remote)
+    }
+
+    /// Like [`Self::enqueue`], for a frontend whose users may be on other machines. See [`Request::is_remote`].
+    pub async fn enqueue_as(
+        &self,
+        command: Command,
+        is_remote: bool,
+    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+        let (answer, receiver) = async_channel::bounded(1);
+        let (command, mode) = command.take_mode();
+        let prepared = match self.refusal_for(&command) {
+            Some(refusal) => Err(refusal),
+            // Some commands need slow work first, such as hashing a large payload. This client's task does
+            // that work, so that the node is not blocked.
+            None if features::HAS_LARGE && command.needs_preparation() => {
+                self.prepare(command, mode, is_remote).await
+            }
+            None => Ok(Prepared::Command(command)),
+        };
+        let client = self.requests.client();
+        let queued = match prepared {
+            Ok(Prepared::Command(command)) => {
+                // A client that may grant permissions counts as local for the commands that grant them.
+                let counts_as_local = self.may_grant && command.changes_permissions();
+                let is_granting_page = is_remote && counts_as_local;
+                let is_remote = is_remote && !counts_as_local;
+                Queued::Command(Request { command, mode, answer, client, is_remote, is_granting_page })
+            }
+            // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
+            // the file operations that they may not use.
+            Ok(Prepared::Held(room, payload, data)) => {
+                let send = PayloadCommand::Send(room, payload, data);
+                Queued::Internal(InternalRequest::LargePayload(send, mode, answer), client)
+            }
+            Ok(Prepared::Answered(done)) => Queued::Internal(InternalRequest::Echo(done, answer), client),
+            Err(refusal) => {
+                reply(&answer, Err(refusal));
+                return Ok(receiver);
+            }
+        };
+        self.requests.push(queued).await?;
+        Ok(receiver)
+    }
+
+    /// Returns a refusal if this client may not give a command that other remote clients may give.
+    fn refusal_for(&self, command: &Command) -> Option<Refusal> {
+        match command {
+            Command::Mainline(_) if features::MAINLINE.is_built && self.is_operator => {
+                Some(Refusal::Mainline(
+                    "operators cannot turn the mainline DHT on or off; do that on the node's machine",
+                ))
+            }
+            // A reply changes no existing message, so it needs no permission to edit.
+            Command::Revise(request) if matches!(request.action, ReviseAction::Reply(_)) => None,
+            Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
+                let why = if self.is_operator {
+                    "operators cannot edit or delete messages; do that on the node's machine"
+                } else {
+                    "this token predates editing, and cannot edit or delete messages; delete the file web-token, \
+                     restart the node, and open the URL that it logs"
+                };
+                Some(Refusal::from(RoomError::NotChangeable(why.into())))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Sends the answer to a command. The answer is dropped if the client is gone.
+pub(crate) fn reply(to: &AnswerSender, result: Result<Answer, Refusal>) {
+    let _ = to.try_send(result);
+}
+
+/// Sends an answer once all pending writes to `file` are on disk, or a refusal if writing has failed.
+pub(crate) fn reply_when_stored(to: AnswerSender, answer: Answer, file: &StateFile) {
+    file.when_written(Box::new(move |failure| {
+        reply(&to, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
+    }));
+}
+
+/// Wraps a client's channel, so that the answer waits until the `writes` have ended. With `reports_failure`, a
+/// failed write turns a success into a refusal.
+pub(crate) fn after_writes(
+    writes: Vec<Written>,
+    reports_failure: bool,
+    client: AnswerSender,
+) -> AnswerSender {
+    let undelayed = client.clone();
+    let (sender, receiver) = async_channel::bounded(1);
+    let wait = move || {
+        let mut result = receiver.recv_blocking().unwrap_or(Err(Refusal::Ended));
+        for written in writes {
+            match smol::future::block_on(written) {
+                _ if !reports_failure || result.is_err() => {}
+                Ok(Ok(())) => {}
+                Ok(Err(why)) => result = Err(Refusal::NotStored(why.to_string())),
+                Err(_) => result = Err(Refusal::Ended),
+            }
+        }
+        reply(&client, result);
+    };
+    match on_thread::detach(wait) {
+        Ok(()) => {}
+        Err(why) if reports_failure => reply(&undelayed, Err(Refusal::NotStored(why.to_string()))),
+        Err(_) => return undelayed,
+    }
+    sender
+}
