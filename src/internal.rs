@@ -39,8 +39,8 @@ pub mod identity {
 pub mod limits {
     pub use crate::app::{
         frontend::limits::{
-            CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, MQTT_IN_FLIGHT,
-            WEB_CLIENTS, WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
+            CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, WEB_CLIENTS,
+            WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
         },
         limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
     };
@@ -56,6 +56,8 @@ pub mod limits {
     pub use warren_model::limits::{
         ENVELOPE_BYTES, INVITATION_AGE, MEMBERS, ROOM_NAME_BYTES, ROOMS, TEXT_BYTES,
     };
+    #[cfg(feature = "mqtt")]
+    pub use warren_mqtt::limits::MQTT_IN_FLIGHT;
     pub use warren_net::internal::{
         connections::limits::{
             BOOK_PEERS, BOOK_REDIAL_MOST, BOOK_TRIES, CONNECTION_YOUNG, CONNECTIONS_HIGH, CONNECTIONS_LOW,

@@ -24,8 +24,6 @@ pub(crate) mod local_time;
 mod mainline;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
-#[cfg(feature = "mqtt")]
-pub(crate) mod mqtt;
 mod notes;
 mod passing;
 mod peer_page;
@@ -46,3 +44,5 @@ pub(crate) use self::inert as metrics;
 pub(crate) use self::inert as mqtt;
 #[cfg(not(feature = "web"))]
 pub(crate) use self::inert as web;
+#[cfg(feature = "mqtt")]
+pub(crate) use warren_mqtt as mqtt;

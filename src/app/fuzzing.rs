@@ -6,9 +6,9 @@ mod autonat;
 mod settings;
 mod system;
 
+pub use warren_engine::direct::fuzzing::mail;
 pub use warren_engine::fuzzing::blobs::peer as bodies;
-pub use warren_engine::fuzzing::direct::mail;
-pub use warren_engine::fuzzing::transfers::{archive, file};
+pub use warren_engine::transfers::fuzzing::{archive, file};
 use warren_gossip::internal as gossip;
 pub use warren_history::fuzzing::{exchange as history_exchange, file as history_file};
 use warren_model::large;
@@ -57,11 +57,11 @@ pub const LOOKUPS: Target = Target(&[
 /// The broker's clients, their WebSocket, and its files.
 #[cfg(feature = "mqtt")]
 pub const MQTT: Target = Target(&[
-    (frontend::mqtt::fuzzing::clients, frontend::mqtt::fuzzing::samples),
+    (warren_mqtt::fuzzing::clients, warren_mqtt::fuzzing::samples),
     #[cfg(feature = "web")]
     (net::transport::websocket::fuzzing::stream, net::transport::websocket::fuzzing::samples),
-    (frontend::mqtt::fuzzing::files::sessions, frontend::mqtt::fuzzing::files::stored_sessions),
-    (frontend::mqtt::fuzzing::files::access, frontend::mqtt::fuzzing::files::access_files),
+    (warren_mqtt::fuzzing::files::sessions, warren_mqtt::fuzzing::files::stored_sessions),
+    (warren_mqtt::fuzzing::files::access, warren_mqtt::fuzzing::files::access_files),
 ]);
 
 /// The small protocols between peers.
@@ -74,7 +74,7 @@ pub const PEERS: Target = Target(&[
     (warren_peers::fuzzing::peer_record::card, warren_peers::fuzzing::peer_record::samples),
     (warren_engine::fuzzing::leaves::stream, warren_engine::fuzzing::leaves::streams),
     (node::fuzzing::permissions, node::fuzzing::permission_lists),
-    (warren_engine::fuzzing::requests::head, warren_engine::fuzzing::requests::heads),
+    (warren_engine::requests::fuzzing::head, warren_engine::requests::fuzzing::heads),
     (warren_engine::fuzzing::pairing::guest, warren_engine::fuzzing::pairing::samples),
     (warren_tunnels::fuzzing::endpoint::stream, warren_tunnels::fuzzing::endpoint::samples),
     #[cfg(feature = "stun")]

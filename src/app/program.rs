@@ -14,6 +14,7 @@ pub(crate) mod pairing;
 mod shared;
 mod supervisor;
 
+use crate::app::frontend::mqtt::{MqttServer, SessionFile};
 use std::{
     io::{self, IsTerminal},
     net::SocketAddr,
@@ -62,7 +63,6 @@ use crate::{
             ctl, fleet, jobs, json,
             json_lines::{self, Carrier},
             metrics::MetricsServer,
-            mqtt::MqttServer,
             stdio::{self, Lines, Output},
             terminal::{self, Pipe},
             web::WebServer,
@@ -532,8 +532,8 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         let retained_bytes = config.keep.retained_bytes();
         // Count the memory that is allocated from here on as MQTT's.
         let _entered = Account::Mqtt.enter();
-        let session_file = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
-            .waiting_for_disk(node.missing_disk(), &config.faults);
+        let session_file =
+            SessionFile::new(config, &host.key).waiting_for_disk(node.missing_disk(), &config.faults);
         let files = config.mqtt_files.clone();
         let origins = config.web_origins.clone();
         // Whether persistent sessions get the messages that arrive after they were reported as missing.

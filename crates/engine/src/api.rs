@@ -37,7 +37,7 @@ mod tunnels;
 pub(crate) mod typed;
 
 pub use self::{
-    advice::{Forwarding, NOTHING_TO_DO, remedy},
+    advice::{Forwarding, NOTHING_TO_DO, Picture, remedy},
     boards::{
         BoardCommand, BoardEvent, Candidate, Candidates, Exclusion, Hold, HoldStatus, Presence, Scope,
         Suspect, Terms,
@@ -53,15 +53,19 @@ pub use self::{
     part::{Part, Upload},
     payload::{LargePayload, PayloadCommand},
     refusal::Refusal,
-    requests::Queued,
+    requests::{Queued, Requests},
     room_client::{Reply, RoomClient},
     roster::{
         DroppedCommands, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OtherRoom, Recovery, Removal,
         RemovalEffects, RemoveOptions, RosterAnswer, RosterChange, RosterCommand,
     },
     route::{Pong, WhyRelayed, describe_throttling},
+    snapshot::*,
     status::{Diagnosis, PeerInfo},
-    transfers::{FileCommand, UploadDetails, obstacle},
+    transfers::{
+        FileCommand, UploadDetails,
+        obstacle::{self, OFFERED_PARTLY, TOO_LARGE, TOO_MANY},
+    },
     tunnels::{ForwardCommand, Session, TunnelCommand},
     typed::{Joined, MainlineChoice, SentMessages},
 };
@@ -80,7 +84,7 @@ use warren_model::event::Event;
 use warren_rooms::{EventBus, EventReader, RoomError};
 
 pub(crate) use self::command::{HAS_REMOVAL, Neglected};
-pub use self::{advice::Picture, requests::Requests, snapshot::*};
+
 pub(crate) use self::{payload::Pieces, requests::Request};
 use warren_base::{
     faults::FaultList,

@@ -36,10 +36,10 @@ pub struct LogConfig {
 /// The format of a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// `[INFO  warren::engine::node] text`.
+    /// `[INFO  warren_engine::node] text`.
     #[default]
     Full,
-    /// `2026-11-21T22:43:14.123Z [INFO  warren::engine::node] text`, for a file.
+    /// `2026-11-21T22:43:14.123Z [INFO  warren_engine::node] text`, for a file.
     Timed,
     /// `info: text`, for syslog and logread, which add the time and the program.
     Plain,
@@ -239,11 +239,11 @@ mod tests {
     #[test]
     fn a_line_is_one_line_whatever_it_quotes() {
         let text = "it says 'a\n<0>b\u{1b}[2J'";
-        let line = |format: Format| format.line(Level::Warn, "warren::engine::node", text, at(0));
-        assert_eq!(line(Format::Full), "[WARN  warren::engine::node] it says 'a\\n<0>b\\u{1b}[2J'\n");
+        let line = |format: Format| format.line(Level::Warn, "warren_engine::node", text, at(0));
+        assert_eq!(line(Format::Full), "[WARN  warren_engine::node] it says 'a\\n<0>b\\u{1b}[2J'\n");
         assert_eq!(line(Format::Plain), "warn: it says 'a\\n<0>b\\u{1b}[2J'\n");
         assert_eq!(line(Format::Journal), "<4>it says 'a\\n<0>b\\u{1b}[2J'\n");
-        assert!(line(Format::Timed).starts_with("1970-01-01T00:00:00.007Z [WARN  warren::engine::node] it"));
+        assert!(line(Format::Timed).starts_with("1970-01-01T00:00:00.007Z [WARN  warren_engine::node] it"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! They have the signatures of the real types, so that callers need no `#[cfg]`. Such a build rejects the
 //! options that would start a server.
 //!
-//! The methods are documented at the real types, in `metrics.rs`, `mqtt.rs`, `mqtt/stored.rs` and `web.rs`.
+//! The methods are documented at the real types, in `metrics.rs`, `web.rs` and the crate `warren-mqtt`.
 
 use std::{io, net::SocketAddr, path::Path, sync::Arc};
 

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::app::frontend::mqtt::SessionFile;
 use rustix::fs::{Advice, Mode};
 use warren_base::{
     files::{durable, os_text},
@@ -33,7 +34,6 @@ use crate::app::{
     frontend::{
         backup::{SECRET, json, text},
         ctl,
-        mqtt::SessionFile,
     },
     standard_streams::{print, print_error},
 };

@@ -20,7 +20,7 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use tinyjson::JsonValue;
 use warren_base::{base64, files::os_text};
 use warren_engine::{
-    api::obstacle,
+    api::{OFFERED_PARTLY, TOO_LARGE, TOO_MANY},
     files::{
         self,
         archive::name_of,
@@ -121,9 +121,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     while let Some((path, is_small)) = queue.pop() {
         match sender.offer(path) {
             // Retry the file, since one of this command's transfers will finish and make way for it.
-            Err(CtlError::Refused(refused))
-                if refused.why == obstacle::TOO_MANY && !sender.unfinished.is_empty() =>
-            {
+            Err(CtlError::Refused(refused)) if refused.why == TOO_MANY && !sender.unfinished.is_empty() => {
                 queue.push((path, is_small));
                 sender.poll()?;
             }
@@ -167,7 +165,7 @@ impl Sender<'_> {
         let earlier = self.failure.take();
         self.wait()?;
         match std::mem::replace(&mut self.failure, earlier) {
-            Some(CtlError::File { why, .. }) if why.contains(obstacle::TOO_LARGE) => {
+            Some(CtlError::File { why, .. }) if why.contains(TOO_LARGE) => {
                 return Ok(false);
             }
             Some(e) => record_failure(&mut self.failure, e),
@@ -196,7 +194,7 @@ impl Sender<'_> {
             let answer = answer.map_err(suggest_copy)?;
             self.on_offered(given, &answer)?;
             return match answer.value.list("files").first().map(|transfer| transfer.text("cause")) {
-                Some(cause) if job.has("no_wait") && cause.starts_with(obstacle::OFFERED_PARTLY) => {
+                Some(cause) if job.has("no_wait") && cause.starts_with(OFFERED_PARTLY) => {
                     Err(CtlError::Failed(format!("'{given}' is {cause}")))
                 }
                 _ => Ok(()),
@@ -215,7 +213,7 @@ impl Sender<'_> {
             }
             if !packer.exceptions.is_empty() {
                 // `exceptions` are the entries that could not be packed.
-                let why = format!("'{given}' is {}{}", obstacle::OFFERED_PARTLY, packer.exceptions);
+                let why = format!("'{given}' is {}{}", OFFERED_PARTLY, packer.exceptions);
                 return Err(CtlError::Failed(why));
             }
             return Ok(());
