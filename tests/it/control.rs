@@ -528,7 +528,7 @@ fn the_log_level_changes_while_it_runs() {
     assert_eq!(node.log(), "");
     fs::write(&file, "verbose\nlog-format timed\n").expect("writes");
     assert_eq!(done(&path, &["reload"]), "changed: log-format, verbose\n");
-    node.until_logged("Z [INFO  warren::engine::node::reload] reloaded; changed: log-format, verbose\n");
+    node.until_logged("Z [INFO  warren_engine::node::reload] reloaded; changed: log-format, verbose\n");
     fs::write(&file, "").expect("writes");
     let refused = ctl(&path, &["reload"]);
     assert!(refused.code == Some(1) && refused.stderr.contains("is empty"), "{refused:?}");
@@ -557,7 +557,7 @@ fn log_lines_have_the_requested_format() {
         fs::read_to_string(path).expect("text")
     };
     let start = "the identity comes from";
-    assert!(logged(&[], false).starts_with(&format!("[WARN  warren::engine::state_dir] {start}")));
+    assert!(logged(&[], false).starts_with(&format!("[WARN  warren_engine::state_dir] {start}")));
     assert!(logged(&[], true).starts_with(&format!("<4>{start}")));
     assert!(logged(&["--log-format", "full"], true).starts_with("[WARN"));
     assert!(logged(&["--log-format", "plain"], false).starts_with(&format!("warn: {start}")));

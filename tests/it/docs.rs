@@ -79,10 +79,10 @@ fn the_test_vector_is_that_of_the_code() {
     let block = page.split("```hex").nth(1).and_then(|rest| rest.split("```").next());
     let vector: String = block.expect("a block of hex").split_whitespace().collect();
     let literals: String =
-        read("src/engine/rooms/envelope/tests.rs").split('"').filter(|part| is_hex(part)).collect();
+        read("crates/model/src/envelope/tests.rs").split('"').filter(|part| is_hex(part)).collect();
     assert!(
         vector.len() > 200 && literals.contains(&vector),
-        "src/engine/rooms/envelope/tests.rs tests another vector"
+        "crates/model/src/envelope/tests.rs tests another vector"
     );
 }
 

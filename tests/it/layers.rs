@@ -1,4 +1,4 @@
-//! Dependencies point down: the imports of the library, read from its sources.
+//! The rules for imports that cargo cannot check: those within one crate, read from its sources.
 //!
 //! Tests may import anything.
 
@@ -9,18 +9,16 @@ use std::{
 
 use crate::tidy::{blank, end_of_word, read};
 
-/// The folders of `src/`, from the top. A module imports from its own folder, without a circle, and from those below.
-const LAYERS: [&str; 6] = ["internal", "app", "embed", "engine", "net", "base"];
+/// The folders of `crates/`, from the bottom. A crate may depend only on those before it.
+const CRATES: [&str; 11] =
+    ["base", "gossip", "net", "model", "history", "private", "peers", "tunnels", "rooms", "engine", "mqtt"];
 
-/// The folders of `crates/`. Cargo keeps their dependencies pointing down, so only circles within each are looked for.
-const CRATES: [&str; 3] = ["base", "gossip", "net"];
-
-/// The parts of `engine` that may see the whole `Config`. Subsystems get their own settings.
+/// The parts of the engine that may see the whole `Config`. Subsystems get their own settings.
 const CONFIGURED: [&str; 3] = ["node", "settings", "state_dir"];
 
-/// The modules of `engine` that stand on the rooms, and so may import each other. All others ask the rooms
-/// through `engine::room_members`.
-const ABOVE_BORDER: [&[&str]; 10] = [
+/// The modules of the engine that stand on the rooms, and so may import each other. All others ask the rooms
+/// through `RoomMembers`.
+const ABOVE_BORDER: [&[&str]; 9] = [
     &["backup"],
     &["blobs"],
     &["boards"],
@@ -29,11 +27,10 @@ const ABOVE_BORDER: [&[&str]; 10] = [
     &["leaves"],
     &["node", "rooms"],
     &["pulse"],
-    &["rooms"],
     &["transfers"],
 ];
 
-/// The names in a path from the crate's root. For another crate than the main one, the first is that crate's name.
+/// The names in a path, beginning with that of its crate.
 type Path = Vec<String>;
 
 struct Import {
@@ -57,7 +54,7 @@ struct File {
 /// All files of the library. Parsing them takes seconds, so the tests share the result.
 static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
     let mut files = Vec::new();
-    let mut unread = vec![(Path::new(), "src/lib.rs".to_owned())];
+    let mut unread = vec![(vec!["warren".to_owned()], "src/lib.rs".to_owned())];
     unread.extend(CRATES.map(|name| (vec![format!("warren_{name}")], format!("crates/{name}/src/lib.rs"))));
     while let Some((module, path)) = unread.pop() {
         let file = File::parse(&path, module, &read(&path));
@@ -89,58 +86,43 @@ struct Library<'a> {
 }
 
 #[test]
-fn dependencies_point_down() {
+fn imports_follow_the_rules() {
     assert!(LIBRARY.modules.len() > 300 && LIBRARY.imports.len() > 2000, "this test has lost its way");
     let (faults, _) = &*CHECKED;
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
 #[test]
-fn an_import_from_a_higher_layer_is_named() {
-    for line in [
-        "use crate::{base::limits, engine::rooms::{self as all}};",
-        "pub use super::super::engine::rooms::Rooms;",
-        "fn f(_: crate::engine::rooms::Rooms) {}",
-    ] {
-        let fault = first_fault("src/base/model.rs", line);
-        assert!(
-            fault.starts_with("src/base/model.rs:1 imports engine::rooms") && fault.contains("above"),
-            "{fault}"
-        );
+fn crates_depend_only_on_lower_ones() {
+    let dependencies_of = |folder: &str| {
+        let manifest = read(&format!("{folder}/Cargo.toml"));
+        let table = manifest.split("\n[dependencies]\n").nth(1).expect("a table");
+        let lines = table.lines().take_while(|line| !line.starts_with('['));
+        Vec::from_iter(lines.filter_map(|line| Some(line.split(['.', ' ']).next()?.to_owned())))
+    };
+    for (at, name) in CRATES.into_iter().enumerate() {
+        let allowed = match name {
+            // Other projects use these alone.
+            "gossip" | "net" => &CRATES[..1],
+            // These know neither the history nor each other.
+            "private" | "peers" | "tunnels" => &CRATES[..4],
+            _ => &CRATES[..at],
+        };
+        let dependencies = dependencies_of(&format!("crates/{name}"));
+        for own in dependencies.iter().filter_map(|dependency| dependency.strip_prefix("warren-")) {
+            assert!(allowed.contains(&own), "{name} depends on {own}");
+        }
+        assert_eq!(dependencies.contains(&"rusqlite".into()), name == "history", "{name}");
     }
-    for (file, line) in [
-        ("src/engine/meeting/inert.rs", "use crate::app::cli;"),
-        ("src/app.rs", "use crate::internal::limits;"),
-    ] {
-        assert!(first_fault(file, line).starts_with(&format!("{file}:1")), "{line}");
-    }
-    assert_eq!(first_fault("src/base/model.rs", "// use crate::engine::rooms::Rooms;"), "");
-}
-
-#[test]
-fn a_released_path_is_no_way_around_the_layers() {
-    let fault = first_fault("src/engine/peering.rs", "use crate::rooms::Rooms;");
-    assert!(fault.contains("by a path of lib.rs"), "{fault}");
-}
-
-#[test]
-fn networking_knows_no_rooms() {
-    for (name, allowed) in [("base", &[][..]), ("gossip", &["warren-base"]), ("net", &["warren-base"])] {
-        let manifest = read(&format!("crates/{name}/Cargo.toml"));
-        let dependencies = manifest.split("\n[dependencies]\n").nth(1).expect("a table");
-        let lines = dependencies.lines().take_while(|line| !line.starts_with('['));
-        let names = lines.filter_map(|line| line.split(['.', ' ']).next());
-        let own: Vec<&str> = names.filter(|name| name.starts_with("warren")).collect();
-        assert_eq!(own, allowed, "{name}");
-    }
+    assert!(!dependencies_of(".").contains(&"rusqlite".into()));
 }
 
 #[test]
 fn nothing_below_the_border_imports_the_rooms() {
     for (file, line) in [
-        ("src/engine/tunnels/service.rs", "use crate::engine::rooms::Rooms;"),
-        ("src/engine/node/contacts.rs", "use crate::engine::directory::Directory;"),
-        ("src/engine/pairing.rs", "use super::leaves::Leaves;"),
+        ("crates/engine/src/requests.rs", "use warren_rooms::Rooms;"),
+        ("crates/engine/src/node/contacts.rs", "use crate::directory::Directory;"),
+        ("crates/engine/src/pairing.rs", "use super::leaves::Leaves;"),
     ] {
         let fault = first_fault(file, line);
         assert!(fault.starts_with(&format!("{file}:1")) && fault.contains("RoomMembers"), "{fault}");
@@ -156,12 +138,9 @@ fn a_circle_is_named_with_its_imports() {
             "use crate::nat::hole_punch::udp;",
             "warren_net::nat::hole_punch::udp",
         ),
-        // By way of the folder that has both.
-        (
-            "src/engine/rooms/history/log.rs",
-            "use crate::engine::rooms::Rooms;",
-            "engine::rooms::service::Rooms",
-        ),
+        // By way of the crate's root.
+        ("crates/rooms/src/order.rs", "use crate::Rooms;", "warren_rooms::service::Rooms"),
+        ("src/embed/room.rs", "use crate::app::cli;", "warren::app::cli"),
     ] {
         let fault = first_fault(file, line);
         assert!(
@@ -173,8 +152,8 @@ fn a_circle_is_named_with_its_imports() {
 
 #[test]
 fn a_subsystem_gets_its_own_settings() {
-    let fault = first_fault("src/engine/rooms.rs", "use crate::engine::settings::Config;");
-    assert!(fault.starts_with("src/engine/rooms.rs:1") && fault.contains("node/settings.rs"), "{fault}");
+    let fault = first_fault("crates/engine/src/pulse.rs", "use crate::settings::Config;");
+    assert!(fault.starts_with("crates/engine/src/pulse.rs:1") && fault.contains("node/settings.rs"), "{fault}");
 }
 
 /// The first fault that a line at the top of a file adds.
@@ -256,14 +235,9 @@ impl<'a> Library<'a> {
 
     /// Adds the arrows of some imports to `arrows`, and returns the faults that those imports have or cause.
     fn faults(&self, imports: &[&'a Import], arrows: &mut Arrows<'a>) -> Vec<String> {
-        let unplaced = self
-            .modules
-            .iter()
-            .filter(|module| module.len() == 1 && layer(module).is_none() && !is_in_crates(module));
-        let mut faults: Vec<String> =
-            unplaced.map(|module| format!("move the module {} into one of {LAYERS:?}", module[0])).collect();
+        let mut faults = Vec::new();
         let mut starts = BTreeSet::new();
-        for import in imports.iter().filter(|import| !import.module.is_empty()) {
+        for import in imports {
             let (from, target) = (&import.module, self.target_of(import));
             let (to, told) =
                 (self.module_of(target), format!("{} imports {}", import.place, target.join("::")));
@@ -282,37 +256,20 @@ impl<'a> Library<'a> {
     }
 }
 
-fn layer(path: &[String]) -> Option<usize> {
-    LAYERS.iter().position(|name| path.first().is_some_and(|top| top == name))
-}
-
-fn is_in_crates(path: &[String]) -> bool {
-    path.first().is_some_and(|top| top.starts_with("warren_"))
-}
-
 fn is_above_border(path: &[String]) -> bool {
     let is_in = |module: &&[&str]| path[1..].iter().take(module.len()).eq(module.iter());
-    path[0] == "engine" && ABOVE_BORDER.iter().any(is_in)
+    path == ["warren_rooms", "Rooms"] || path[0] == "warren_engine" && ABOVE_BORDER.iter().any(is_in)
 }
 
-/// Why a module may not import something.
+/// Why a module of the engine may not import something.
 fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
-    let is_among =
-        |name: Option<&String>, names: [&str; 3]| name.is_some_and(|name| names.contains(&&**name));
-    if is_in_crates(from) {
+    let [name, part, ..] = from else { return None };
+    if name != "warren_engine" || part == "fuzzing" {
         None
-    } else if layer(target).is_none() {
-        Some(" by a path of lib.rs; name its folder")
-    } else if layer(target) < layer(from) {
-        Some(" from a folder above its own")
-    } else if from[0] == "engine" && !is_above_border(from) && is_above_border(target) && target[1] != "node"
-    {
-        Some(" across the border of the rooms; ask RoomMembers, or move the code to src/engine/node/rooms")
-    } else if from[0] == "engine"
-        && target == ["engine", "settings", "Config"]
-        && !is_among(from.get(1), CONFIGURED)
-    {
-        Some("; give the subsystem what it needs in src/engine/node/settings.rs")
+    } else if !is_above_border(from) && is_above_border(target) && target[1] != "node" {
+        Some(" across the border of the rooms; ask RoomMembers, or move the code to node/rooms")
+    } else if target == ["warren_engine", "settings", "Config"] && !CONFIGURED.contains(&&**part) {
+        Some("; give the subsystem what it needs in node/settings.rs")
     } else {
         None
     }
@@ -421,7 +378,7 @@ fn absolute(module: &Path, path: &[&str]) -> Path {
     let mut target = module.clone();
     for name in path {
         match *name {
-            "crate" => target.truncate(usize::from(is_in_crates(module))),
+            "crate" => target.truncate(1),
             "super" => _ = target.pop(),
             name => target.push(name.into()),
         }

@@ -98,7 +98,7 @@ fn no_source_has_unfinished_code() {
 fn no_query_uses_what_the_packages_leave_out_of_sqlite() {
     let left_out =
         "CAST(|CAST (| UNION | EXCEPT | INTERSECT |ALTER |ANALYZE|REINDEX|VIRTUAL |CURRENT_|FROM pragma_";
-    for (path, _) in sources(&["src/engine/rooms/history/database"]) {
+    for (path, _) in sources(&["crates/history/src/database"]) {
         for word in left_out.split('|') {
             assert!(!read(&path).contains(word), "{path} contains {word}");
         }
@@ -122,7 +122,7 @@ fn nothing_unwraps_outside_of_tests() {
 fn log_lines_use_the_small_macros() {
     for (path, code) in sources(&PRODUCT) {
         for word in ["log::error!", "log::warn!", "log::info!", "log::debug!", "log::trace!"] {
-            assert!(!code.contains(word), "{path} contains {word}; use the macros of base/logs.rs");
+            assert!(!code.contains(word), "{path} contains {word}; use the macros of warren_base::logs");
         }
     }
 }
@@ -159,24 +159,24 @@ fn only_the_guard_takes_clients_from_a_port() {
         new_abstract_name";
     let allowed = [
         // The guard, and the code that binds and reads the sockets of forwards for it.
-        ("engine/local_ports.rs", "TcpListener accept()"),
-        ("engine/ports.rs", "Socket::new"),
-        ("engine/ports/udp.rs", "recvfrom"),
+        ("crates/tunnels/src/local_ports.rs", "TcpListener accept()"),
+        ("crates/tunnels/src/ports.rs", "Socket::new"),
+        ("crates/tunnels/src/ports/udp.rs", "recvfrom"),
         // The control socket is a file, which a job does not see.
-        ("app/frontend/control.rs", "UnixListener Socket::new accept()"),
+        ("src/app/frontend/control.rs", "UnixListener Socket::new accept()"),
         // These sockets serve nobody.
-        ("app/frontend/ctl/client.rs", "Socket::new"),
-        ("app/frontend/ctl/up/relay.rs", "UdpSocket"),
-        ("app/program/supervisor.rs", "Socket::new"),
-        ("engine/local_ports/clients.rs", "Socket::new"),
-        ("engine/local_ports/socket_table.rs", "socket_with"),
-        ("engine/meeting/probe.rs", "Socket::new"),
-        ("engine/tunnels/endpoint/connecting.rs", "Socket::new"),
-        ("engine/tunnels/lan.rs", "UdpSocket"),
+        ("src/app/frontend/ctl/client.rs", "Socket::new"),
+        ("src/app/frontend/ctl/up/relay.rs", "UdpSocket"),
+        ("src/app/program/supervisor.rs", "Socket::new"),
+        ("crates/tunnels/src/local_ports/clients.rs", "Socket::new"),
+        ("crates/tunnels/src/local_ports/socket_table.rs", "socket_with"),
+        ("crates/peers/src/meeting/probe.rs", "Socket::new"),
+        ("crates/tunnels/src/endpoint/connecting.rs", "Socket::new"),
+        ("crates/tunnels/src/lan.rs", "UdpSocket"),
     ];
     let mut found = BTreeSet::new();
     // `crates/net` has the ports for peers, which trust no machine.
-    for (path, code) in sources(&["src", "crates/base", "crates/gossip"]) {
+    for (path, code) in sources(&PRODUCT).into_iter().filter(|(path, _)| !path.starts_with("crates/net/")) {
         let code = code.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
         let is_word_at = |at: usize| code.as_bytes().get(at).copied().is_some_and(is_in_word);
         for word in words.split(' ') {
@@ -188,10 +188,10 @@ fn only_the_guard_takes_clients_from_a_port() {
     }
     for (file, words) in allowed {
         for word in words.split(' ') {
-            assert!(found.remove(&(format!("src/{file}"), word)), "src/{file} no longer needs {word}");
+            assert!(found.remove(&(file.to_owned(), word)), "{file} no longer needs {word}");
         }
     }
-    assert!(found.is_empty(), "{found:?}: open a port with `GuardedSocket`, in src/engine/local_ports.rs");
+    assert!(found.is_empty(), "{found:?}: open a port with `GuardedSocket`, of warren-tunnels");
 }
 
 /// A word in italics is being defined there.

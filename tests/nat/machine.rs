@@ -23,7 +23,7 @@ fn an_address_that_comes_after_the_start_is_listened_on() -> Result {
         listen.extend(["--listen", "/ip4/10.9.0.1/udp/4001/quic-v1"]);
     }
     let mut node = start(home, "node", &listen)?;
-    node.logs(&format!("WARN  warren::engine::node::listening] not listening on {TCP} yet"), PATIENCE)?;
+    node.logs(&format!("WARN  warren_engine::node::listening] not listening on {TCP} yet"), PATIENCE)?;
     world.lab.ip(home, &["addr add 10.9.0.1/24 dev eth0", "addr add fd09::1/64 dev eth0"])?;
     for addr in listen.iter().filter(|word| **word != "--listen") {
         let mut dialler = start(visitor, "dialler", &["--bootstrap", addr])?;
@@ -78,7 +78,7 @@ fn a_port_in_use_is_listened_on_when_it_is_free() -> Result {
     let taken = home.on(|| Ok(TcpListener::bind("0.0.0.0:4001")?))?;
     // The port of a relay is a default, but one that peers know.
     let mut node = started(world.launch(home, "relay", &["relay", "--no-ipv6"]))?;
-    node.logs("WARN  warren::engine::node::listening] not listening on /ip4/0.0.0.0/tcp/4001 yet", PATIENCE)?;
+    node.logs("WARN  warren_engine::node::listening] not listening on /ip4/0.0.0.0/tcp/4001 yet", PATIENCE)?;
     drop(taken);
     says(&mut node, "listening", TCP)
 }

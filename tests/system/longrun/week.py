@@ -161,7 +161,7 @@ class Week(World):
         words = ["--no-portmap", "--control", "off", "--log-format", "timed", *options]
         if name not in STAYING:
             # For `read_lookups`.
-            machine.environment["RUST_LOG"] += ",warren::engine::node::dht=debug"
+            machine.environment["RUST_LOG"] += ",warren_engine::node::dht=debug"
         elif mode == "run":
             words += ["--history", str(machine.state / "history")]
         return VirtualNode.start(machine, *words, mode=mode, hear=self.listener(name))

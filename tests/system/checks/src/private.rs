@@ -72,7 +72,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
 fn start(world: &World, home: &Home, name: &str, words: &[&str]) -> Result<Node> {
     let mut node = world
         .launch(&home.host, name, words)
-        .log_filter("warren=info,warren::engine::rooms=trace")
+        .log_filter("warren=info,warren_rooms=trace,warren_history=trace,warren_private=trace")
         .start()?;
     node.peer()?;
     Ok(node)

@@ -13,7 +13,7 @@ use crate::node::Node;
 const PAGE: usize = 1000;
 
 /// What the nodes must log for [`Comparison::read`].
-pub const LOG: &str = "info,warren::engine::rooms=trace";
+pub const LOG: &str = "info,warren_rooms=trace,warren_history=trace,warren_private=trace";
 
 /// The texts of all messages that a node remembers of a room, by their IDs.
 pub fn texts(node: &mut Node, room: &str) -> Result<BTreeMap<String, String>> {
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn the_log_is_added_up() {
-        let log = "   0.100 [TRACE warren::engine::rooms::history::service] sends 32 bytes to compare\n   \
-                   0.200 [INFO  warren::engine::node] something else of 7 bytes\n   \
-                   0.300 [TRACE warren::engine::rooms::history::service] sends 500 bytes to compare\n   \
-                   0.400 [TRACE warren::engine::rooms::service::remembering] missed 142 bytes\n";
+        let log = "   0.100 [TRACE warren_history::service] sends 32 bytes to compare\n   \
+                   0.200 [INFO  warren_engine::node] something else of 7 bytes\n   \
+                   0.300 [TRACE warren_history::service] sends 500 bytes to compare\n   \
+                   0.400 [TRACE warren_engine::rooms::service::remembering] missed 142 bytes\n";
         assert_eq!(Comparison::of(log), Comparison { steps: 2, bytes: 532, missed: 142 });
     }
 }
