@@ -190,6 +190,27 @@ fn an_absent_member_gets_the_readings_that_their_author_has_lost_and_got_back() 
 }
 
 #[test]
+fn a_restored_author_keeps_the_readings_that_a_member_has_confirmed_and_then_lost() {
+    simulate(|world| {
+        let [sensor, collector] = private_room(world, [DISK; 2]);
+        publish_readings(world, &sensor);
+        restart(world, &sensor);
+        world.run_for(seconds(60));
+        world.stop(collector.machine);
+        restart(world, &sensor);
+        assert_eq!(awaited(world, &sensor), [""; 0]);
+        run_command(world, &sensor, &["backup", "backup"]);
+
+        lose_readings(world, &sensor, Loss::Restore);
+        pass_days_at(world, &sensor);
+        lose_readings(world, &collector, Loss::WholeHistory);
+        let follower = collector.follow(world);
+        world.run_until(seconds(120), |world| follower.texts(world).len() >= READINGS.len());
+        assert_eq!(follower.texts(world), READINGS);
+    });
+}
+
+#[test]
 #[ignore = "slow, so the gate runs it"]
 fn thorough_status_names_the_absent_member_until_it_is_removed_and_ephemeral_members_do_not_count() {
     simulate(|world| {

@@ -193,6 +193,28 @@ impl Ledger {
         let hash = sha256(parts.map(u64::to_be_bytes).as_flattened());
         hash.first_chunk().map_or(0, |bytes| Epoch::from_be_bytes(*bytes)).max(1)
     }
+
+    /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
+    /// value. Returns whether a value has changed.
+    pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
+        let links = &mut self.leaf_links;
+        if ![0, links.restore_run].contains(&restore_run) {
+            links.restored = restored;
+            links.has_new_command = false;
+            if let Some(readings) = &mut self.undelivered.readings {
+                readings.forget_confirmations();
+                self.has_unsaved_deliveries = true;
+            }
+        }
+        let mut has_changed = false;
+        for (known, run) in [(&mut links.cut_run, cut_run), (&mut links.restore_run, restore_run)] {
+            if run != 0 && run != *known {
+                *known = run;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
 }
 
 impl LeafLinkStates {
@@ -221,23 +243,6 @@ impl LeafLinkStates {
             link.first_unacknowledged_command.get_or_insert(offset);
             link.commands = link.commands.saturating_add(is_counted.into());
         }
-    }
-
-    /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
-    /// value. Returns whether a value has changed.
-    pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
-        if ![0, self.restore_run].contains(&restore_run) {
-            self.restored = restored;
-            self.has_new_command = false;
-        }
-        let mut has_changed = false;
-        for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {
-            if run != 0 && run != *known {
-                *known = run;
-                has_changed = true;
-            }
-        }
-        has_changed
     }
 
     /// Whether the mark of some linked peer can name the start of this node that has the ID `log`.

@@ -103,6 +103,13 @@ impl Readings {
         self.returned_at = Some(now);
     }
 
+    /// Forgets which readings the members have. A backup does not show what they have lost since it was made.
+    pub(super) fn forget_confirmations(&mut self) {
+        for recipient in &mut self.recipients {
+            recipient.lacks_from = recipient.lacks_from.min(self.first);
+        }
+    }
+
     pub(crate) fn has_recipient(&self, member: Author) -> bool {
         self.recipients.iter().any(|recipient| recipient.member == member)
     }

@@ -207,7 +207,7 @@ impl Ledger {
             late.on_timely();
         }
         self.leaf_links.sources.append(&later.leaf_links.sources);
-        self.leaf_links.note_cuts(
+        self.note_cuts(
             later.leaf_links.cut_run,
             later.leaf_links.restore_run,
             later.leaf_links.restored.map(|moment| Moment { length, ..moment }),

@@ -14,6 +14,7 @@ use libp2p::identity::Keypair;
 
 use super::{NO_CLIENT, Sending};
 use crate::{
+    base::features,
     base::model::{
         Content, Data, Room, Timestamp,
         batch::Origin,
@@ -130,11 +131,10 @@ impl Sending {
     pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
         let length = shared.log.logged(room).map_or(0, |state| state.order.ledger.counts.length);
         let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms(), length };
-        // `staging` is absent in a build without leaves.
-        if self.staging.get().is_some()
-            && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
-            && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
-            && !leaf_links.links.is_empty()
+        if features::HISTORY.is_built
+            && let Some(ledger) = shared.log.ledger_mut(room)
+            && ledger.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
+            && !ledger.leaf_links.links.is_empty()
         {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
