@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     numbered::restart,
-    room::{Member, ROOM, seconds},
+    room::{Member, ROOM, private_room, seconds},
     simulate, variants,
 };
 
@@ -85,4 +85,36 @@ fn a_restored_leaf_ends_on_its_own_latest_retained_messages() {
             }
         });
     }
+}
+
+#[test]
+fn a_restored_leaf_drops_the_retained_messages_that_a_member_has_replaced() {
+    simulate(|world| {
+        let [hub, member] = private_room(world, [REMEMBER; 2]);
+        let site = Site::with_hub(world, hub);
+        let leaf = site.leaf(world, "pump", REMEMBER);
+        let at_member = member.follow(world);
+        for subject in ["pump/state", "pump/alarm", "pump/mode", "pump/level", "pump/id"] {
+            retain(world, &leaf, subject, subject);
+        }
+        read_until(world, &at_member, "pump/id");
+        back_up(world, &leaf);
+        retain(world, &leaf, "pump/state", "later");
+        read_until(world, &at_member, "later");
+        retain(world, &site.hub, "pump/level", "private");
+        for (subject, text) in [("pump/state", "private"), ("pump/alarm", ""), ("pump/mode", "private")] {
+            retain(world, &member, subject, text);
+        }
+        world.run_for(seconds(5));
+
+        restore(world, &leaf);
+        retain(world, &leaf, "pump/mode", "new");
+        site.wait_until_online(world, &leaf);
+        world.run_for(seconds(5));
+        for node in [&leaf, &site.hub, &member] {
+            expect(world, node, &[("pump/alarm", ""), ("pump/mode", "new"), ("pump/id", "pump/id")]);
+        }
+        expect(world, &leaf, &[("pump/state", ""), ("pump/level", "")]);
+        expect(world, &member, &[("pump/state", "private"), ("pump/level", "private")]);
+    });
 }

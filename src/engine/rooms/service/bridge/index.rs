@@ -50,7 +50,7 @@ pub(super) struct Index {
     /// The size in bytes of each retained value, by scope and hash of the subject. The history may have
     /// dropped some of these values.
     value_sizes: BTreeMap<(Scope, SubjectHash), u32>,
-    /// The scope, offset and subject of each retained value that this node sends. A later value may have
+    /// The scope, offset and subject of each retained value that is in the log. A later value may have
     /// replaced it.
     outgoing: BTreeSet<(Scope, Offset, SubjectHash)>,
     /// At a leaf: the voucher of each setting, whose envelope may be only on the disk.
@@ -133,8 +133,7 @@ impl Index {
         self.value_sizes.insert((scope, subject), bytes as u32);
     }
 
-    /// Records the offset of a retained value that this node sends: as a hub to its leaves, or as a leaf to
-    /// its hub.
+    /// Records the offset of a retained value, which a far end with its scope may need.
     pub(super) fn add_outgoing_value(&mut self, scope: u32, offset: u64, subject: u64) {
         self.outgoing.insert((scope, offset, subject));
     }

@@ -447,10 +447,7 @@ fn add_value(index: &mut Index, room: &Room, batch: &Batch, shared: &Shared) {
         Some(voucher) if is_leaf => index.vouchers.insert(subject, voucher),
         _ => _ = index.vouchers.remove(&subject),
     }
-    // A hub sends the subjects that are addressed to leaves, and a leaf all others. Each may have to return the
-    // other's.
-    let is_outgoing = is_leaf || leaf::is_downward(data.subject.as_str()) || has_crossed(batch, shared);
-    if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
+    if let Some(offset) = retained_entry(subject).and_then(offset_of) {
         index.add_outgoing_value(scope, offset, subject);
     }
 }
@@ -549,6 +546,17 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
     // one in any case, since its payload may be gone.
     if winner.is_some_and(|winner| winner <= first || data.is_large()) {
         return messages;
+    }
+    // A restored leaf has to drop a value that a member has replaced, but may not read the member's.
+    let is_of_member = message.is_some_and(|message| message.taken_ms.is_none());
+    if far.gets_own_values && is_of_member && leaf::scope(data.subject.as_str()) == far.name {
+        return vec![BridgedMessage {
+            subject: data.subject.as_str().into(),
+            end: first + 1,
+            is_retained: true,
+            voucher: Some(Voucher::default()),
+            ..BridgedMessage::default()
+        }];
     }
     for (index, value) in (0u32..).zip(data.values()) {
         if let Some(subject) = far.subject_on_wire(value.subject, has_crossed(&batch, shared)) {
