@@ -133,6 +133,83 @@ fn a_leaf_gets_one_gap_and_the_commands_that_a_member_returns_after_other_messag
     }
 }
 
+/// The oracle is the order in which the commands were written.
+#[test]
+fn no_command_from_before_a_restore_follows_one_from_after_it() {
+    const HUB: usize = 0;
+    const PRESENT: usize = 1;
+    const ABSENT: usize = 2;
+    // The authors of the old and the new command, and whether the absent member is off.
+    for (old, new, is_off) in variants([
+        (ABSENT, HUB, true),
+        (HUB, PRESENT, true),
+        (ABSENT, HUB, false),
+        (ABSENT, PRESENT, false),
+        (HUB, HUB, true),
+    ]) {
+        simulate(|world| {
+            let nodes = private_room(world, [REMEMBER; 3]);
+            let [hub, present, absent] = &nodes;
+            let site = Site::with_hub(world, Member { machine: hub.machine, options: hub.options.clone() });
+            let leaves = ["valve", "pump"].map(|name| site.leaf(world, name, REMEMBER));
+            let [at_valve, at_pump] = leaves.each_ref().map(|leaf| leaf.follow(world));
+            back_up(world, hub);
+            world.stop(present.machine);
+            for leaf in &leaves {
+                site.cut_off(world, leaf);
+            }
+            send(world, &nodes[old], "to/valve/do", "open");
+            send(world, absent, "to/pump/do", "start");
+            world.run_for(seconds(10));
+            world.set_isolated(absent.machine, true);
+            if is_off {
+                world.stop(absent.machine);
+            }
+
+            restore(world, hub);
+            present.start(world);
+            for leaf in &leaves {
+                world.reconnect(hub.machine, leaf.machine);
+            }
+            world.run_for(seconds(30));
+            send(world, &nodes[new], "to/valve/do", "close");
+            read_until(world, &at_valve, "close");
+            world.run_for(seconds(30));
+            world.set_isolated(absent.machine, false);
+            if is_off {
+                absent.start(world);
+            }
+            meet(world, hub, absent);
+            world.run_for(seconds(30));
+            send(world, absent, "all/do", "end");
+            assert_eq!(read_until(world, &at_valve, "end")[0], "GAP");
+            assert_eq!(at_valve.texts(world), ["close", "end"], "{old}, {new}, {is_off}");
+            assert_eq!(read_until(world, &at_pump, "end"), ["GAP", "start", "end"]);
+        });
+    }
+}
+
+#[test]
+fn a_command_that_was_written_while_a_restored_hub_was_off_arrives() {
+    simulate(|world| {
+        let [hub, member] = private_room(world, [REMEMBER; 2]);
+        let site = Site::with_hub(world, hub);
+        let hub = &site.hub;
+        let leaf = site.leaf(world, "valve", REMEMBER);
+        let at_leaf = leaf.follow(world);
+        back_up(world, hub);
+        restore(world, hub);
+        send(world, hub, "to/valve/do", "close");
+        read_until(world, &at_leaf, "close");
+        world.stop(hub.machine);
+        world.run_for(seconds(10));
+        send(world, &member, "to/valve/do", "open");
+        world.run_for(seconds(120));
+        hub.start(world);
+        assert_eq!(read_until(world, &at_leaf, "open"), ["GAP", "close", "open"]);
+    });
+}
+
 /// Has the hub give up two commands of a member whose disk fails. Returns the leaf's reader too.
 fn with_missed_commands(world: &mut World) -> (Site, Member, Follower) {
     let [hub, member] = private_room(world, [REMEMBER; 2]);

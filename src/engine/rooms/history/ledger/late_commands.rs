@@ -1,6 +1,6 @@
 //! The ranges of a hub's log that contain *late* commands: messages for leaves that arrived after later
-//! messages of their authors. A leaf cannot tell a late command from a new one, so the hub must not pass it
-//! on. The ledger stores the ranges.
+//! messages of their authors, or that precede the hub's restore and arrived after a command from behind it. A leaf
+//! cannot tell a late command from a new one, so the hub must not pass it on. The ledger stores the ranges.
 
 use std::ops::Range;
 

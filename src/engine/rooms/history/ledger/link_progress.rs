@@ -57,9 +57,6 @@ pub(crate) struct LeafLinkStates {
     /// At a hub: the run and number of the latest command of its own that it passes on.
     #[prost(message, required, tag = "9")]
     pub(crate) own_command: Source,
-    /// Whether it has published a command since its latest restore.
-    #[prost(bool, tag = "12")]
-    pub(crate) has_new_command: bool,
 }
 
 /// A moment by both clocks of this node, and by its log.
@@ -73,6 +70,9 @@ pub(crate) struct Moment {
     /// The length of the log.
     #[prost(uint64, tag = "3")]
     pub(crate) length: u64,
+    /// The [ID](Ledger::id) of the node's start.
+    #[prost(fixed64, tag = "4")]
+    pub(crate) start: u64,
 }
 
 /// The progress of the link to one leaf, or to the hub.
@@ -165,6 +165,9 @@ pub(crate) struct LinkProgress {
     /// At a hub: whether that restore may have cost the leaf retained messages that it has published itself.
     #[prost(bool, tag = "27")]
     pub(crate) lacks_own_values: bool,
+    /// At a hub: whether the log has a command for the leaf that was written after this hub's latest restore.
+    #[prost(bool, tag = "28")]
+    pub(crate) has_new_command: bool,
 }
 
 /// The latest command of each run, as a leaf of 0.7 has stored it.
@@ -200,7 +203,9 @@ impl Ledger {
         let links = &mut self.leaf_links;
         if ![0, links.restore_run].contains(&restore_run) {
             links.restored = restored;
-            links.has_new_command = false;
+            for link in &mut links.links {
+                link.has_new_command = false;
+            }
             if let Some(readings) = &mut self.undelivered.readings {
                 readings.forget_confirmations();
                 self.has_unsaved_deliveries = true;
@@ -235,11 +240,15 @@ impl LeafLinkStates {
         &mut self.links[at]
     }
 
+    /// Returns the states of the leaves with a scope, or else of all leaves.
+    pub(crate) fn addressed(&mut self, scope: Option<u32>) -> impl Iterator<Item = &mut LinkProgress> {
+        self.links.iter_mut().filter(move |link| scope.is_none_or(|scope| scope == link.scope))
+    }
+
     /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted` is
     /// false for the commands that [`LinkProgress::commands`] leaves out.
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
-        let is_addressed = |link: &LinkProgress| scope.is_none_or(|scope| scope == link.scope);
-        for link in self.links.iter_mut().filter(|link| is_addressed(link)) {
+        for link in self.addressed(scope) {
             link.first_unacknowledged_command.get_or_insert(offset);
             link.commands = link.commands.saturating_add(is_counted.into());
         }

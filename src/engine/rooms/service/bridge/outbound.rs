@@ -15,7 +15,7 @@ use crate::{
     base::{
         flat::FlatMap,
         model::{
-            Room, Timestamp,
+            Data, Room, Timestamp,
             batch::{Appended, Batch, Origin},
             cursor::{SequenceNumber, author_of},
             leaf,
@@ -73,6 +73,13 @@ pub(crate) enum Read {
     End,
 }
 
+/// When a batch was written, relative to a hub's latest restore.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Before,
+    After,
+}
+
 impl Outbound {
     /// Returns the index of a room, if the room has a hub or leaves. A new index has the commands from
     /// `offset` on.
@@ -121,6 +128,7 @@ impl Outbound {
         let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
         add_value(index, room, batch, shared);
         note_delay(index, room, batch, offset, shared);
+        let side = side_of_restore(room, batch, shared);
         let Some(ledger) = shared.log.ledger_mut(room) else { return };
         // A node that has a position towards a hub is a leaf, and sends no commands.
         if ledger.is_ending || ledger.leaf_links.get(LinkProgress::HUB).is_some() {
@@ -139,8 +147,7 @@ impl Outbound {
         let mut add_command = |subject: &str, offset: u64, count: u32, is_counted: bool| {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, count);
-            let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
-            ledger.leaf_links.on_command(offset, leaf_scope, is_counted);
+            ledger.leaf_links.on_command(offset, leaf_scope(subject), is_counted);
             // A retained value that was fetched without the messages around it does not lengthen the log.
             // Make the log reach beyond `offset` anyway, or a leaf could not report that it has passed the
             // value.
@@ -162,7 +169,9 @@ impl Outbound {
             let is_new_setting =
                 batch.is_own() && batch.message.as_ref().is_some_and(|new| new.taken_ms.is_none());
             if has_command && (!data.is_retained || is_new_setting) {
-                note_lateness(ledger, appended, offset, is_own);
+                let is_late =
+                    crosses_restore(ledger, data, side) || is_out_of_order(ledger, appended, is_own);
+                note_lateness(ledger, batch, offset, is_late);
             }
         }
         note_undelivered(ledger, batch, lost.into(), offset);
@@ -264,7 +273,7 @@ impl Outbound {
         let mut entry_messages = messages_of(far, entry, shared);
         entry_messages.retain(|message| message.end > offsets.start);
         if let Some(late_end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
-            // Late commands, which arrived after later messages of their author, are not sent. The leaf gets
+            // Late commands, which arrived after later ones, are not sent. The leaf gets
             // a gap instead. The hub's own late commands need no gap: either they were never acknowledged, or
             // the gap for the hub's crash or restore stands for them.
             let is_own = entry.author() == author_of(&shared.membership.local());
@@ -472,19 +481,55 @@ fn note_undelivered(ledger: &mut Ledger, batch: &Batch, lost: u64, offset: u64) 
     let data = batch.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| !data.is_retained) else { return };
     for value in data.values().filter(|value| value.qos != 0 && leaf::is_downward(value.subject)) {
-        let scope = (leaf::scope(value.subject) != leaf::ALL).then(|| scope_hash(value.subject));
+        let scope = leaf_scope(value.subject);
         ledger.undelivered.add_command(offset..offset + u64::from(batch.messages), scope, &ledger.leaf_links);
     }
 }
 
-/// Records whether a batch with commands has arrived after later messages of its author. `is_own` is whether that
-/// is this hub.
-fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64, is_own: bool) {
+/// Returns the scope of the leaf that a command is for, or `None` if the command is for all leaves.
+fn leaf_scope(subject: &str) -> Option<u32> {
+    (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject))
+}
+
+/// Returns whether a batch was written before this hub's latest restore or after it, if that is known.
+fn side_of_restore(room: &Room, batch: &Batch, shared: &Shared) -> Option<Side> {
+    let restored = shared.log.leaf_links(room)?.restored?;
+    if batch.is_own() {
+        return Some(Side::After);
+    }
+    let is_own = batch.author == shared.membership.local();
+    let is_first_start = shared.log.ledger_id(room)? == restored.start;
+    let shown_ms = batch.time.shown_ms(batch.lead);
+    // The steady clock stands still while the hub is off, so what members wrote then seems too old.
+    let may_precede = is_own || is_first_start || shown_ms < restored.time_ms;
+    let seems_earlier = shared.clocks.probable_time(batch.written, shown_ms) <= restored.steady;
+    if (is_own && is_first_start) || (may_precede && seems_earlier) {
+        return Some(Side::Before);
+    }
+    batch.written.is_exact.then_some(Side::After)
+}
+
+/// Whether commands from before this hub's restore follow one from after it for the same leaf. Without the restore,
+/// the leaf would have got them first, whoever their author is. Records the leaves of commands from after it.
+fn crosses_restore(ledger: &mut Ledger, data: &Data, side: Option<Side>) -> bool {
+    let mut follows_new_command = false;
+    for value in data.values().filter(|value| leaf::is_downward(value.subject)) {
+        for link in ledger.leaf_links.addressed(leaf_scope(value.subject)) {
+            follows_new_command |= link.has_new_command;
+            link.has_new_command |= side == Some(Side::After);
+        }
+    }
+    follows_new_command && side == Some(Side::Before)
+}
+
+/// Whether a batch with commands has arrived after later messages of its author. `is_own` is whether that is this
+/// hub, whose latest command is then recorded.
+fn is_out_of_order(ledger: &mut Ledger, appended: &Appended, is_own: bool) -> bool {
     let batch = &appended.batch;
     let SequenceNumber { run, number } = batch.place;
     // The order of messages without a number is not promised.
     let mut is_late = appended.is_late && run != 0;
-    if is_own && let Some(restored) = ledger.leaf_links.restored {
+    if is_own && ledger.leaf_links.restored.is_some() {
         // A restored hub signs its leaves' readings before the members return its commands, and its runs from before
         // the restore can seem later than the present one. So only the order of its commands counts.
         let latest = ledger.leaf_links.own_command;
@@ -496,14 +541,17 @@ fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64, is_own: 
                 .may_precede(author_of(&batch.author), run, latest.run)
                 .unwrap_or(run < latest.run)
         };
-        let precedes_new = ledger.leaf_links.has_new_command && batch.written.at <= restored.steady;
-        is_late = !batch.is_own() && (precedes_new || (is_late && precedes_latest));
+        is_late &= !batch.is_own() && precedes_latest;
     }
-    let Ledger { leaf_links, undelivered, .. } = ledger;
     if is_own && !is_late {
-        leaf_links.own_command = Source { run, number, skipped: 0 };
-        leaf_links.has_new_command |= batch.is_own();
+        ledger.leaf_links.own_command = Source { run, number, ..Source::default() };
     }
+    is_late
+}
+
+/// Records whether the commands of a batch are late, and so must not be sent.
+fn note_lateness(ledger: &mut Ledger, batch: &Batch, offset: u64, is_late: bool) {
+    let Ledger { leaf_links, undelivered, .. } = ledger;
     if is_late {
         let end = offset + u64::from(batch.messages);
         leaf_links

@@ -129,11 +129,17 @@ impl Sending {
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
     /// and leaves have to be sent a gap.
     pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
-        let length = shared.log.logged(room).map_or(0, |state| state.order.ledger.counts.length);
-        let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms(), length };
-        if features::HISTORY.is_built
-            && let Some(ledger) = shared.log.ledger_mut(room)
-            && ledger.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
+        if !features::HISTORY.is_built {
+            return;
+        }
+        let Some(ledger) = shared.log.ledger_mut(room) else { return };
+        let now = Moment {
+            steady: shared.clocks.steady(),
+            time_ms: shared.clocks.time().ms(),
+            length: ledger.counts.length,
+            start: ledger.id,
+        };
+        if ledger.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
             && !ledger.leaf_links.links.is_empty()
         {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
