@@ -1,6 +1,7 @@
 //! A hub and its leaves: what arrives through power cuts and outages, and who may read and write what.
 
 mod cursors;
+mod damaged_hub;
 mod diskless;
 mod large_settings;
 mod late_commands;
