@@ -153,6 +153,8 @@ fn no_command_from_before_a_restore_follows_one_from_after_it() {
             let site = Site::with_hub(world, Member { machine: hub.machine, options: hub.options.clone() });
             let leaves = ["valve", "pump"].map(|name| site.leaf(world, name, REMEMBER));
             let [at_valve, at_pump] = leaves.each_ref().map(|leaf| leaf.follow(world));
+            // The hub lists its members in the roster.
+            world.run_for(seconds(10));
             back_up(world, hub);
             world.stop(present.machine);
             for leaf in &leaves {
