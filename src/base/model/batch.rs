@@ -55,7 +55,7 @@ pub(crate) struct Crossing {
     /// The message's source, with the numbers before it that the same epoch has brought to this node. `None` if
     /// the message has no number.
     pub(crate) source: Option<SourceRange>,
-    /// Whether the message has just arrived, and another epoch has already brought a later one of its run.
+    /// Whether the message has just arrived, and another epoch has already brought a later one of its author.
     pub(crate) is_overtaken: bool,
 }
 

@@ -609,6 +609,11 @@ impl Link {
                     is_queued_command: message.is_queued_command(),
                 });
                 if far_end.is_hub() {
+                    if let Some((progress, source)) =
+                        bridge.link_progress(far_end).zip(message.source.as_mut())
+                    {
+                        progress.on_sending(message.end, source);
+                    }
                     numbering.abridge(&mut message);
                 } else {
                     bridge.vouch(&far_end.room, &mut message);

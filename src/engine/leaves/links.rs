@@ -297,6 +297,7 @@ impl Links {
         // A hub of 0.7 has no epoch, and accepts no settings.
         if link.far_end.is_hub() && ![0, hub_epoch].contains(&greeting.epoch) {
             link.begin_with_settings(greeting.epoch, ledger.counts.length);
+            bridge.link_progress(&link.far_end)?.on_new_epoch();
         }
         link.begin_with_missed(missed, resendable);
         self.leaf_faults.remove(&peer);

@@ -59,7 +59,7 @@ impl Numbering {
 /// Returns the source that follows another. Messages without a number all have the same.
 fn after(source: Source) -> Source {
     let number = if source.run == 0 { 0 } else { source.number.saturating_add(1) };
-    Source { run: source.run, number, skipped: 0 }
+    Source { number, skipped: 0, ..source }
 }
 
 #[cfg(test)]

@@ -31,6 +31,10 @@ pub(crate) struct Source {
     /// record of a run. The receiving end sets this.
     #[prost(uint32, tag = "3")]
     pub(crate) skipped: u32,
+    /// If a leaf has sent the reading in an earlier epoch of its hub: the last run that it sent then. Otherwise 0.
+    /// Readings cross in order, so whoever has passed that run has passed all earlier ones.
+    #[prost(fixed64, tag = "4")]
+    pub(crate) last_run: u64,
 }
 
 /// A hub's proof that a *setting*, a retained message for leaves, had a version in its room. A leaf stores
@@ -56,23 +60,28 @@ pub(crate) struct Provenance {
     /// The epoch of the envelope's author.
     #[prost(fixed32, tag = "1")]
     pub(crate) epoch: Epoch,
-    /// The three fields of each message's [`Source`]. Run and number are XORed with those of the message
+    /// The first three fields of each message's [`Source`]. Run and number are XORed with those of the message
     /// before, so that most take one byte.
     #[prost(uint64, repeated, tag = "2")]
     sources: Vec<u64>,
     /// In a leaf's own room, the voucher of a setting.
     #[prost(message, optional, tag = "3")]
     pub(crate) voucher: Option<Voucher>,
+    /// The [`Source::last_run`] of each message, XORed with that of the message before. Empty if all are 0.
+    #[prost(uint64, repeated, tag = "4")]
+    last_runs: Vec<u64>,
 }
 
 impl Source {
-    /// Binds the run to a peer, so that no other peer can name the same source.
-    pub(crate) fn bound_to(self, peer: Author) -> Self {
-        if self.run == 0 {
-            return self;
+    /// Binds the runs to a peer, so that no other peer can name the same source.
+    pub(crate) fn bound_to(mut self, peer: Author) -> Self {
+        for run in [&mut self.run, &mut self.last_run] {
+            if *run != 0 {
+                let hash = sha256([peer.to_be_bytes(), run.to_be_bytes()].as_flattened());
+                *run = hash.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+            }
         }
-        let hash = sha256([peer.to_be_bytes(), self.run.to_be_bytes()].as_flattened());
-        Source { run: hash.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)), ..self }
+        self
     }
 
     /// Returns the ID under which readers get the message, whichever envelope has brought it.
@@ -87,10 +96,14 @@ impl Provenance {
         let mut provenance = Provenance { voucher, ..Provenance::default() };
         if sources.iter().any(|source| source.run != 0) {
             provenance.epoch = epoch;
+            let has_last_runs = sources.iter().any(|source| source.last_run != 0);
             let mut previous = Source::default();
             for source in sources {
                 let number = source.number ^ previous.number;
                 provenance.sources.extend([source.run ^ previous.run, number.into(), source.skipped.into()]);
+                if has_last_runs {
+                    provenance.last_runs.push(source.last_run ^ previous.last_run);
+                }
                 previous = *source;
             }
         }
@@ -115,6 +128,7 @@ impl Provenance {
                 source.run ^= run;
                 source.number ^= *number as u32;
                 source.skipped = *skipped as u32;
+                source.last_run ^= self.last_runs.get(sources.len()).unwrap_or(&0);
                 sources.push(source.bound_to(author_of(&batch.author)));
             }
         }

@@ -1,6 +1,11 @@
 //! A cursor recognises a reading that it has had, although a restored hub signs the reading again.
 
-use warren_sim::{Follower, World, serde_json::json};
+use std::fs;
+
+use warren_sim::{
+    Follower, World,
+    serde_json::{Value, json},
+};
 
 use super::{
     restores::{back_up, restore},
@@ -175,5 +180,56 @@ fn a_reading_that_returns_after_its_gap_is_marked_as_unordered() {
         let by_mqtt =
             Vec::from_iter(world.mqtt_messages(client).iter().map(|(_, message)| &*message.payload));
         assert_eq!(by_mqtt, ["later", "new"]);
+    });
+}
+
+/// Fills a cursor's file with more runs of other leaves than it can list.
+fn pass_other_runs(world: &World, node: &Member, file: &str) {
+    let path = world.directory(node.machine).join(file);
+    let mut text = fs::read_to_string(&path).expect("a cursor");
+    for run in 1..=1500 {
+        text += &format!("1.1.{run:x}.0\n");
+    }
+    fs::write(path, text).expect("the file is written");
+}
+
+#[test]
+fn a_full_cursor_skips_the_runs_before_one_that_it_lists_and_marks_other_possible_repeats() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let hub = &site.hub;
+        let leaves = ["buoy", "raft"].map(|name| site.leaf(world, name, REMEMBER));
+        let [buoy, raft] = &leaves;
+        // Returns each message as its text, and whether it is unordered.
+        let sub = |world: &mut World| {
+            let args = ["sub", &format!("{ROOM}/+/t"), "--json", "--cursor", "cursor", "--timeout", "40"];
+            let mut read = Vec::new();
+            for line in world.command(hub.machine, &args).stdout {
+                let event: Value = line.parse().expect("JSON");
+                if let Some(text) = event["text"].as_str() {
+                    read.push(format!("{text} {}", event["unordered"] == true));
+                }
+            }
+            read.sort();
+            read
+        };
+        sub(world);
+        back_up(world, hub);
+        send(world, raft, "raft/t", "silent");
+        for text in ["first", "second"] {
+            send(world, buoy, "buoy/t", text);
+            world.run_for(seconds(2));
+            restart(world, buoy);
+        }
+        assert_eq!(sub(world), ["first false", "second false", "silent false"]);
+        pass_other_runs(world, hub, "cursor");
+        send(world, buoy, "buoy/t", "third");
+        assert_eq!(sub(world), ["third false"]);
+
+        world.stop(hub.machine);
+        restart(world, buoy);
+        send(world, buoy, "buoy/t", "queued");
+        restore(world, hub);
+        assert_eq!(sub(world), ["queued false", "silent true"]);
     });
 }

@@ -4,6 +4,9 @@
 //! A restored hub signs a leaf's readings again, in a new epoch, and a position does not recognise those
 //! copies. A node hides the second copy, but only if it still knows of the first. So the cursor takes along the
 //! part of the node's record that the reader has passed.
+//!
+//! A full cursor forgets the runs that have been silent for longest. A copy from such a run is still recognised if
+//! the cursor lists its leaf's [last run](SourceRange::last_run), and is otherwise marked as late.
 
 use std::fmt;
 
@@ -13,42 +16,66 @@ use crate::base::model::{Timestamp, limits};
 /// Maximum length of a range as text, including the leading space.
 const RANGE_CHARS: usize = 45;
 
-/// Maximum number of ranges, at 24 bytes each. No more fit into a cursor's text.
+/// Maximum number of ranges, at 32 bytes each. No more fit into a cursor's text.
 const MAX_RANGES: usize = limits::CURSOR_CHARS / RANGE_CHARS;
 
 /// Consecutive messages of one run, which envelopes of one epoch have brought.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SourceRange {
     /// A hash of the original author, its run, and the node that has signed the envelopes.
     pub(crate) run: u64,
     pub(crate) epoch: u32,
     pub(crate) first: u32,
     pub(crate) last: u32,
+    /// If an earlier epoch may have brought the last message too: the last run that its leaf had sent by then.
+    /// Otherwise 0. A cursor's text omits it.
+    pub(crate) last_run: u64,
 }
 
-/// The ranges that a reader has passed, in the order in which they last grew.
+/// The ranges that a reader has passed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PassedSources(Vec<SourceRange>);
+pub(crate) struct PassedSources {
+    /// In the order in which they last grew.
+    ranges: Vec<SourceRange>,
+    /// Whether ranges were dropped for lack of space. The text then has a range of the run 0.
+    has_forgotten: bool,
+}
 
 impl PassedSources {
     /// Whether the reader has passed another copy of the last message of a range. Within one epoch there is
     /// only one copy, which the reader may get late.
     pub(crate) fn has_copy_of(&self, message: SourceRange) -> bool {
-        self.in_other_epochs(message).any(|range| (range.first..=range.last).contains(&message.last))
+        if self.may_have_forgotten(message) {
+            return self.in_other_epochs(message.last_run, message.epoch).next().is_some();
+        }
+        let mut ranges = self.in_other_epochs(message.run, message.epoch);
+        ranges.any(|range| (range.first..=range.last).contains(&message.last))
     }
 
-    /// Whether another epoch has brought the reader a later message of the same run.
+    /// Whether another epoch has brought the reader a later message of the same run, or may have brought this one.
     pub(crate) fn has_overtaken(&self, message: SourceRange) -> bool {
-        self.in_other_epochs(message).any(|range| range.last > message.last)
+        self.may_have_forgotten(message)
+            || self.in_other_epochs(message.run, message.epoch).any(|range| range.last > message.last)
     }
 
-    fn in_other_epochs(&self, message: SourceRange) -> impl Iterator<Item = &SourceRange> {
-        self.0.iter().filter(move |range| range.run == message.run && range.epoch != message.epoch)
+    /// Whether the reader may have passed another copy of a message, in a run that is no longer listed.
+    fn may_have_forgotten(&self, message: SourceRange) -> bool {
+        self.has_forgotten
+            && message.last_run != 0
+            && self.in_other_epochs(message.run, message.epoch).next().is_none()
+    }
+
+    fn in_other_epochs(&self, run: u64, epoch: u32) -> impl Iterator<Item = &SourceRange> {
+        self.ranges.iter().filter(move |range| range.run == run && range.epoch != epoch)
     }
 
     /// Adds a range, and joins it with those that it touches.
     pub(crate) fn insert(&mut self, mut new: SourceRange) {
-        self.0.retain(|old| {
+        if new.run == 0 {
+            self.has_forgotten = true;
+            return;
+        }
+        self.ranges.retain(|old| {
             let touches = (old.run, old.epoch) == (new.run, new.epoch)
                 && old.first <= new.last.saturating_add(1)
                 && new.first <= old.last.saturating_add(1);
@@ -58,15 +85,22 @@ impl PassedSources {
             }
             !touches
         });
-        if self.0.len() >= MAX_RANGES {
-            self.0.remove(0);
+        if self.ranges.len() >= MAX_RANGES {
+            // A leaf that has sent all its copies must not displace one that has yet to return.
+            let is_outdated =
+                |old: &SourceRange| new.last_run == 0 && old.run == new.run && old.last < new.last;
+            self.ranges.remove(self.ranges.iter().position(is_outdated).unwrap_or(0));
+            self.has_forgotten = true;
         }
-        self.0.push(new);
+        self.ranges.push(new);
     }
 
     /// Returns the latest ranges whose text fits into the space of `words` positions.
-    pub(super) fn latest(&self, words: usize) -> &[SourceRange] {
-        &self.0[self.0.len().saturating_sub(words * limits::CURSOR_WORD_CHARS / RANGE_CHARS)..]
+    pub(super) fn latest(&self, words: usize) -> impl Iterator<Item = SourceRange> {
+        let capacity = (words * limits::CURSOR_WORD_CHARS / RANGE_CHARS).saturating_sub(1);
+        let omitted = self.ranges.len().saturating_sub(capacity);
+        let forgotten = (self.has_forgotten || omitted > 0).then(SourceRange::default);
+        forgotten.into_iter().chain(self.ranges.iter().skip(omitted).copied())
     }
 }
 
@@ -74,7 +108,13 @@ impl SourceRange {
     /// Decodes a range from a cursor's text, where it has the form of a mark without a log. 0.7 ignores those.
     pub(super) fn from_word(Position { time, next, .. }: Position) -> Self {
         let bits = time.bits();
-        SourceRange { run: next.run, epoch: bits as u32, first: (bits >> 32) as u32, last: next.number }
+        SourceRange {
+            run: next.run,
+            epoch: bits as u32,
+            first: (bits >> 32) as u32,
+            last: next.number,
+            last_run: 0,
+        }
     }
 }
 
@@ -105,7 +145,13 @@ mod tests {
             for _ in 0..runs * 4 {
                 let first = random.u32(..8);
                 let last = first + random.u32(..3);
-                let range = SourceRange { run: random.u64(..runs), epoch: random.u32(1..3), first, last };
+                let range = SourceRange {
+                    run: random.u64(1..=runs),
+                    epoch: random.u32(1..3),
+                    first,
+                    last,
+                    last_run: 0,
+                };
                 model.extend((first..=last).map(|number| (range.run, range.epoch, number)));
                 text += &range.to_string();
                 if random.u8(..50) == 0 {
@@ -113,10 +159,10 @@ mod tests {
                 }
             }
             let cursor = Cursor::of_client(&text).expect("valid");
-            for run in 0..runs {
+            for run in 1..=runs {
                 for number in 0..11 {
                     for (epoch, other) in [(1, 2), (2, 1)] {
-                        let message = SourceRange { run, epoch, first: 0, last: number };
+                        let message = SourceRange { run, epoch, first: 0, last: number, last_run: 0 };
                         let expected = model.contains(&(run, other, number));
                         assert_eq!(cursor.sources.has_copy_of(message), expected, "seed {seed}");
                         let has_later = (number + 1..11).any(|later| model.contains(&(run, other, later)));
@@ -127,9 +173,41 @@ mod tests {
         }
     }
 
+    /// The leaves return one by one, send their copies, and go on with a new reading.
+    #[test]
+    fn no_copy_passes_unmarked_and_none_at_all_if_the_last_run_of_each_leaf_fits() {
+        for (leaves, runs) in [(1000, 3), (1, 3000), (2000, 2)] {
+            let run_of = |leaf: u64, run: u64| 1 + run * leaves + leaf;
+            let mut cursor = Cursor::default();
+            for run in 1..=leaves * runs {
+                cursor.sources.insert(SourceRange { run, epoch: 1, first: 0, last: 0, last_run: 0 });
+            }
+            let mut sources = cursor.to_string().parse::<Cursor>().expect("valid").sources;
+            for leaf in (0..leaves).rev() {
+                let last_run = run_of(leaf, runs - 1);
+                for run in 0..runs {
+                    let copy = SourceRange { run: run_of(leaf, run), epoch: 2, first: 0, last: 0, last_run };
+                    if !sources.has_copy_of(copy) {
+                        assert!(leaves > 1000 && sources.has_overtaken(copy), "leaf {leaf} of {leaves}");
+                        sources.insert(copy);
+                    }
+                }
+                let new = SourceRange { run: last_run, epoch: 2, first: 0, last: 1, last_run: 0 };
+                assert!(!sources.has_copy_of(new) && !sources.has_overtaken(new));
+                sources.insert(new);
+            }
+        }
+    }
+
     #[test]
     fn a_full_cursor_keeps_the_latest_ranges_within_its_length() {
-        let range = |run, epoch| SourceRange { run: u64::MAX - run, epoch, first: u32::MAX, last: u32::MAX };
+        let range = |run, epoch| SourceRange {
+            run: u64::MAX - run,
+            epoch,
+            first: u32::MAX,
+            last: u32::MAX,
+            last_run: 0,
+        };
         assert_eq!(range(0, u32::MAX).to_string().len(), RANGE_CHARS);
         for authors in [0, limits::CURSOR_AUTHORS as u64] {
             let mut cursor = Cursor::default();
@@ -141,7 +219,7 @@ mod tests {
                 cursor.sources.insert(range(run, u32::MAX));
             }
             let text = cursor.to_string();
-            assert!(text.len() <= limits::CURSOR_CHARS && cursor.sources.0.len() == MAX_RANGES);
+            assert!(text.len() <= limits::CURSOR_CHARS && cursor.sources.ranges.len() == MAX_RANGES);
             let parsed: Cursor = text.parse().expect("valid");
             assert!((0..600).all(|run| parsed.sources.has_copy_of(range(run, 1))));
         }

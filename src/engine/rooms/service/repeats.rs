@@ -55,7 +55,8 @@ pub(super) fn identify(room: &Room, batch: &mut Batch, shared: &Shared) -> Optio
     batch.crossings.clear();
     for (index, source) in (0..).zip(&sources) {
         let first = known.first_number(*source, epoch);
-        let range = SourceRange { run: source.run, epoch, first, last: source.number };
+        let range =
+            SourceRange { run: source.run, epoch, first, last: source.number, last_run: source.last_run };
         let source = (source.run != 0).then_some(range);
         batch.crossings.push(Crossing { index, source, is_overtaken: false });
     }
@@ -77,7 +78,7 @@ pub(super) fn identify(room: &Room, batch: &mut Batch, shared: &Shared) -> Optio
 pub(super) fn mark_overtaken(room: &Room, batch: &mut Batch, shared: &Shared) {
     for crossing in &mut batch.crossings {
         if let Some((range, links)) = crossing.source.zip(shared.log.leaf_links(room)) {
-            let source = Source { run: range.run, number: range.last, skipped: 0 };
+            let source = Source { run: range.run, number: range.last, skipped: 0, last_run: range.last_run };
             crossing.is_overtaken = links.sources.has_overtaken(source, range.epoch);
         }
     }

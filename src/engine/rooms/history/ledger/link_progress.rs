@@ -168,6 +168,23 @@ pub(crate) struct LinkProgress {
     /// At a hub: whether the log has a command for the leaf that was written after this hub's latest restore.
     #[prost(bool, tag = "28")]
     pub(crate) has_new_command: bool,
+    /// At a leaf: the latest reading that it has sent.
+    #[prost(message, optional, tag = "29")]
+    sent: Option<SentReading>,
+    /// At a leaf: the latest reading that it had sent when it learnt of its hub's present epoch.
+    #[prost(message, optional, tag = "30")]
+    sent_before_epoch: Option<SentReading>,
+}
+
+/// The place of a reading in a leaf's log.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct SentReading {
+    /// The offset just after the reading.
+    #[prost(uint64, tag = "1")]
+    end: u64,
+    /// The run of the reading's [`Source`].
+    #[prost(fixed64, tag = "2")]
+    run: u64,
 }
 
 /// The latest command of each run, as a leaf of 0.7 has stored it.
@@ -329,6 +346,19 @@ impl LinkProgress {
         }
         self.greeted_start = mark.log as u32;
         self.linked_start = current_start as u32;
+    }
+
+    /// Records that a leaf's hub has a new epoch, and so may have forgotten the readings that were sent so far.
+    pub(crate) fn on_new_epoch(&mut self) {
+        self.sent_before_epoch = self.sent;
+    }
+
+    /// Records that a leaf sends the reading that ends at an offset, and sets the reading's [`Source::last_run`].
+    pub(crate) fn on_sending(&mut self, end: u64, source: &mut Source) {
+        if self.sent.is_none_or(|sent| sent.end < end) {
+            self.sent = Some(SentReading { end, run: source.run });
+        }
+        source.last_run = self.sent_before_epoch.filter(|sent| end <= sent.end).map_or(0, |sent| sent.run);
     }
 
     /// Records that a leaf is owed a gap for commands. A gap that was sent before does not cover them.

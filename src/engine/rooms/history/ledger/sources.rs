@@ -57,10 +57,15 @@ impl Sources {
         }
     }
 
-    /// Whether another epoch than that of a message has brought a later message of its run.
+    /// Whether another epoch than that of a message has brought a later message of its run, or of its leaf's
+    /// [last run](Source::last_run). The latter shows even if the record has forgotten the message's own run.
     pub(crate) fn has_overtaken(&self, source: Source, epoch: Epoch) -> bool {
-        let later = self.ranges[self.index_after(source)..].iter();
-        later.take_while(|range| range.run == source.run).any(|range| range.epoch != epoch)
+        let has_other_epoch = |run, from: usize| {
+            self.ranges[from..].iter().take_while(|range| range.run == run).any(|range| range.epoch != epoch)
+        };
+        let last_run_at = self.ranges.partition_point(|range| range.run < source.last_run);
+        has_other_epoch(source.run, self.index_after(source))
+            || (source.last_run != source.run && has_other_epoch(source.last_run, last_run_at))
     }
 
     /// Returns the greatest number below that of a new message that has arrived in the same run.
@@ -91,7 +96,8 @@ impl Sources {
     /// Adds the record that the node has kept while its disk was away.
     pub(super) fn append(&mut self, later: &Sources) {
         for range in &later.ranges {
-            let source = Source { run: range.run, number: range.last, skipped: range.last - range.first };
+            let skipped = range.last - range.first;
+            let source = Source { run: range.run, number: range.last, skipped, last_run: 0 };
             self.insert(source, range.epoch, range.hour, 0);
         }
     }
@@ -138,7 +144,7 @@ mod tests {
 
     /// The messages of each run have the numbers 0, 3, 6 and so on.
     fn source(run: u64, index: u32) -> Source {
-        Source { run, number: 3 * index, skipped: 2 }
+        Source { run, number: 3 * index, skipped: 2, last_run: 0 }
     }
 
     #[test]
@@ -169,6 +175,19 @@ mod tests {
             sources.insert(source(7, index), 1, 0, 0);
         }
         assert_eq!(sources.ranges.len(), 1);
+    }
+
+    #[test]
+    fn a_copy_from_a_forgotten_run_is_overtaken_by_the_last_run_of_its_leaf() {
+        let mut sources = Sources::default();
+        let last_run = MAX_RANGES as u64 + 1;
+        for run in 1..=last_run {
+            sources.insert(source(run, 0), 1, 0, 0);
+        }
+        assert_eq!(sources.first_epoch(source(1, 0)), None);
+        let is_overtaken =
+            |run, index, epoch| sources.has_overtaken(Source { last_run, ..source(run, index) }, epoch);
+        assert!(is_overtaken(1, 0, 2) && !is_overtaken(1, 0, 1) && !is_overtaken(last_run, 1, 2));
     }
 
     #[test]

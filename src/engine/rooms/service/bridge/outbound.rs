@@ -644,7 +644,7 @@ fn source_of(room: &Room, entry: &Entry, index: u32, shared: &Shared) -> Option<
     // A leaf without a disk or a clock could begin two runs at the same time after their boots. The ID of its
     // log tells them apart.
     let boot = if shared.log.has_disk() { 0 } else { shared.log.ledger_id(room)? };
-    (run != 0).then(|| Source { run, number, skipped: 0 }.bound_to(author ^ boot))
+    (run != 0).then(|| Source { run, number, ..Source::default() }.bound_to(author ^ boot))
 }
 
 /// Returns the voucher that a leaf has stored with a setting, or the one that a hub has yet to complete.
