@@ -27,6 +27,7 @@ mod queued_messages;
 mod readers;
 mod receipts;
 mod redials;
+mod rejoining;
 mod repairs;
 mod requests;
 mod restarts;

@@ -47,6 +47,9 @@ pub(super) struct Peer {
     pub(super) subscribed_before_restart: TopicSet,
     /// The topics that the peer has left by its restart, as far as that is not reported yet.
     pub(super) unreported_departures: TopicSet,
+    /// The topics from which the peer has unsubscribed before its goodbye has arrived. Subscriptions overtake
+    /// messages, so that goodbye must not end a later subscription.
+    pub(super) overtaken_goodbyes: TopicSet,
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) other_topics: RecentIds,
     /// Hashes of the names of the topics in which the peer is a sender, whether this node has joined them or
@@ -194,6 +197,7 @@ impl Peer {
             barred: TopicSet::default(),
             subscribed_before_restart: TopicSet::default(),
             unreported_departures: TopicSet::default(),
+            overtaken_goodbyes: TopicSet::default(),
             subscribed_since_connect: TopicSet::default(),
             other_topics: RecentIds::default(),
             sender_topics: Vec::new(),
@@ -248,6 +252,7 @@ impl Peer {
     /// returns.
     pub(super) fn disconnect(&mut self) {
         self.unreported_departures = TopicSet::default();
+        self.overtaken_goodbyes = TopicSet::default();
         self.barred = TopicSet::default();
         self.queue.clear();
         self.outbox.clear();

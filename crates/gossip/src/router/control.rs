@@ -50,6 +50,10 @@ impl Router {
             }
         }
         self.fill_mesh(topic, now);
+        // Heartbeats fill the mesh once the backoff is over.
+        if backoff_until.is_some() {
+            self.schedule_heartbeat(now);
+        }
         self.needs_io_check = true;
         Some(topic)
     }
@@ -179,7 +183,9 @@ impl Router {
     /// then reconnects, its subscription is not restored.
     #[doc(hidden)]
     pub fn on_goodbye(&mut self, id: &PeerId, topic: TopicId) {
-        if let Some(peer) = self.peers.get_mut(id) {
+        if let Some(peer) = self.peers.get_mut(id)
+            && !peer.overtaken_goodbyes.remove(topic)
+        {
             peer.remove_subscription(topic);
         }
         self.replace_parents();
@@ -207,6 +213,7 @@ impl Router {
         if is_subscribed {
             self.on_subscriber(from, topic, now);
         } else if peer.remove_subscription(topic) {
+            peer.overtaken_goodbyes.insert(topic);
             peer.budget(now).unsubscriptions += 1;
             self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *from, topic }));
             self.replace_parents();
@@ -524,6 +531,7 @@ impl Peer {
     fn on_topic_left(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
         self.branch.on_topic_left(topic);
+        self.overtaken_goodbyes.remove(topic);
         let was_barred = self.barred.contains(topic);
         self.remove_subscription(topic) || was_barred
     }
