@@ -153,7 +153,10 @@ fn a_circle_is_named_with_its_imports() {
 #[test]
 fn a_subsystem_gets_its_own_settings() {
     let fault = first_fault("crates/engine/src/pulse.rs", "use crate::settings::Config;");
-    assert!(fault.starts_with("crates/engine/src/pulse.rs:1") && fault.contains("node/settings.rs"), "{fault}");
+    assert!(
+        fault.starts_with("crates/engine/src/pulse.rs:1") && fault.contains("node/settings.rs"),
+        "{fault}"
+    );
 }
 
 /// The first fault that a line at the top of a file adds.

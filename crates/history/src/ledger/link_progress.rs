@@ -52,9 +52,6 @@ pub struct LeafLinkStates {
     /// At a hub: the run and number of the latest command of its own that it passes on.
     #[prost(message, required, tag = "9")]
     pub own_command: Source,
-    /// Whether it has published a command since its latest restore.
-    #[prost(bool, tag = "12")]
-    pub has_new_command: bool,
 }
 
 /// A moment by both clocks of this node, and by its log.
@@ -68,6 +65,9 @@ pub struct Moment {
     /// The length of the log.
     #[prost(uint64, tag = "3")]
     pub length: u64,
+    /// The [ID](Ledger::id) of the node's start.
+    #[prost(fixed64, tag = "4")]
+    pub start: u64,
 }
 
 /// The progress of the link to one leaf, or to the hub.
@@ -160,6 +160,26 @@ pub struct LinkProgress {
     /// At a hub: whether that restore may have cost the leaf retained messages that it has published itself.
     #[prost(bool, tag = "27")]
     pub lacks_own_values: bool,
+    /// At a hub: whether the log has a command for the leaf that was written after this hub's latest restore.
+    #[prost(bool, tag = "28")]
+    pub has_new_command: bool,
+    /// At a leaf: the latest reading that it has sent.
+    #[prost(message, optional, tag = "29")]
+    sent: Option<SentReading>,
+    /// At a leaf: the latest reading that it had sent when it learnt of its hub's present epoch.
+    #[prost(message, optional, tag = "30")]
+    sent_before_epoch: Option<SentReading>,
+}
+
+/// The place of a reading in a leaf's log.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct SentReading {
+    /// The offset just after the reading.
+    #[prost(uint64, tag = "1")]
+    end: u64,
+    /// The run of the reading's [`Source`].
+    #[prost(fixed64, tag = "2")]
+    run: u64,
 }
 
 /// The latest command of each run, as a leaf of 0.7 has stored it.
@@ -188,6 +208,30 @@ impl Ledger {
         let hash = sha256(parts.map(u64::to_be_bytes).as_flattened());
         hash.first_chunk().map_or(0, |bytes| Epoch::from_be_bytes(*bytes)).max(1)
     }
+
+    /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
+    /// value. Returns whether a value has changed.
+    pub fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
+        let links = &mut self.leaf_links;
+        if ![0, links.restore_run].contains(&restore_run) {
+            links.restored = restored;
+            for link in &mut links.links {
+                link.has_new_command = false;
+            }
+            if let Some(readings) = &mut self.undelivered.readings {
+                readings.forget_confirmations();
+                self.has_unsaved_deliveries = true;
+            }
+        }
+        let mut has_changed = false;
+        for (known, run) in [(&mut links.cut_run, cut_run), (&mut links.restore_run, restore_run)] {
+            if run != 0 && run != *known {
+                *known = run;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
 }
 
 impl LeafLinkStates {
@@ -208,31 +252,18 @@ impl LeafLinkStates {
         &mut self.links[at]
     }
 
+    /// Returns the states of the leaves with a scope, or else of all leaves.
+    pub fn addressed(&mut self, scope: Option<u32>) -> impl Iterator<Item = &mut LinkProgress> {
+        self.links.iter_mut().filter(move |link| scope.is_none_or(|scope| scope == link.scope))
+    }
+
     /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted` is
     /// false for the commands that [`LinkProgress::commands`] leaves out.
     pub fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
-        let is_addressed = |link: &LinkProgress| scope.is_none_or(|scope| scope == link.scope);
-        for link in self.links.iter_mut().filter(|link| is_addressed(link)) {
+        for link in self.addressed(scope) {
             link.first_unacknowledged_command.get_or_insert(offset);
             link.commands = link.commands.saturating_add(is_counted.into());
         }
-    }
-
-    /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
-    /// value. Returns whether a value has changed.
-    pub fn note_cuts(&mut self, cut_run: u64, restore_run: u64, restored: Option<Moment>) -> bool {
-        if ![0, self.restore_run].contains(&restore_run) {
-            self.restored = restored;
-            self.has_new_command = false;
-        }
-        let mut has_changed = false;
-        for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {
-            if run != 0 && run != *known {
-                *known = run;
-                has_changed = true;
-            }
-        }
-        has_changed
     }
 
     /// Whether the mark of some linked peer can name the start of this node that has the ID `log`.
@@ -310,6 +341,19 @@ impl LinkProgress {
         }
         self.greeted_start = mark.log as u32;
         self.linked_start = current_start as u32;
+    }
+
+    /// Records that a leaf's hub has a new epoch, and so may have forgotten the readings that were sent so far.
+    pub fn on_new_epoch(&mut self) {
+        self.sent_before_epoch = self.sent;
+    }
+
+    /// Records that a leaf sends the reading that ends at an offset, and sets the reading's [`Source::last_run`].
+    pub fn on_sending(&mut self, end: u64, source: &mut Source) {
+        if self.sent.is_none_or(|sent| sent.end < end) {
+            self.sent = Some(SentReading { end, run: source.run });
+        }
+        source.last_run = self.sent_before_epoch.filter(|sent| end <= sent.end).map_or(0, |sent| sent.run);
     }
 
     /// Records that a leaf is owed a gap for commands. A gap that was sent before does not cover them.

@@ -18,6 +18,7 @@ use warren_model::{
     batch::Origin,
     cursor::{Author, Mark},
     envelope::Body,
+    features,
     large::Large,
     limits::TEXT_BYTES,
     provenance::Provenance,
@@ -124,13 +125,18 @@ impl Sending {
     /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
     /// and leaves have to be sent a gap.
     pub(super) fn note_cuts(&mut self, room: &Room, shared: &mut Shared) {
-        let length = shared.log.logged(room).map_or(0, |state| state.order.ledger.counts.length);
-        let now = Moment { steady: shared.clocks.steady(), time_ms: shared.clocks.time().ms(), length };
-        // `staging` is absent in a build without leaves.
-        if self.staging.get().is_some()
-            && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
-            && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
-            && !leaf_links.links.is_empty()
+        if !features::HISTORY.is_built {
+            return;
+        }
+        let Some(ledger) = shared.log.ledger_mut(room) else { return };
+        let now = Moment {
+            steady: shared.clocks.steady(),
+            time_ms: shared.clocks.time().ms(),
+            length: ledger.counts.length,
+            start: ledger.id,
+        };
+        if ledger.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room), Some(now))
+            && !ledger.leaf_links.links.is_empty()
         {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
