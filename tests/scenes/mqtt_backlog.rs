@@ -6,7 +6,9 @@ use warren_sim::{MachineId, MqttId, MqttMessage, World, serde_json::json};
 
 use crate::{
     mqtt_leaves::{BROKER, Plant, connect, message, payloads, subscribe, wait_for},
-    room::{DISK, Member, ROOM, private_room, seconds},
+    numbered::meet,
+    repairs::{Harm, REPAIR_TIME, damage},
+    room::{DISK, Member, ROOM, private_room, public_room, seconds},
     simulate,
 };
 
@@ -194,4 +196,47 @@ fn the_part_of_a_backlog_that_the_history_has_dropped_is_reported() {
         let warning = format!("{} messages, the first for \"recorder\", were dropped", BURST - got.len());
         assert!(world.has_logged(ada.machine, &warning), "{warning}");
     });
+}
+
+/// Damages a backlog that two authors have written by turns, with the messages before it. `before_return` runs before the
+/// session's client is back.
+fn check_damage(world: &mut World, before_return: fn(&mut World, &Member)) {
+    const COUNT: usize = 100;
+    let small_queues = ["--mqtt-public", "--sync", "lazy", "--keep-bytes", "1M"];
+    let [broker, bob, cy] = public_room(world, [&[DISK, BROKER, &small_queues].concat(), DISK, DISK]);
+    let authors = [(&bob, "bob/air"), (&cy, "cy/air")];
+    leave_session(world, broker.machine, "+/air");
+    for number in (0..COUNT).step_by(2) {
+        for (author, topic) in authors {
+            publish(world, author.machine, topic, number..number + 2);
+            world.run_for(seconds(1) / 10);
+        }
+    }
+    world.stop(broker.machine);
+    damage(world, &broker, b" xxxx", Harm::OneByte, usize::MAX, &mut fastrand::Rng::with_seed(0));
+    broker.start(world);
+    meet(world, &broker, &bob);
+    before_return(world, &broker);
+    let client = connect(world, broker.machine, "recorder", true);
+    world.run_for(REPAIR_TIME);
+    for (_, topic) in authors {
+        assert_eq!(numbers(world, &[client], topic), Vec::from_iter(0..COUNT), "{topic}");
+    }
+    assert!(!world.has_logged(broker.machine, "were dropped"));
+}
+
+#[test]
+fn a_backlog_that_begins_among_repaired_messages_has_each_message_once() {
+    simulate(|world| {
+        check_damage(world, |world, broker| {
+            // A reader of the whole history meets the damage.
+            broker.follow(world);
+            world.run_for(REPAIR_TIME);
+        })
+    });
+}
+
+#[test]
+fn a_backlog_waits_for_the_repair_of_the_damage_that_it_meets() {
+    simulate(|world| check_damage(world, |_, _| {}));
 }

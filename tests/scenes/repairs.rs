@@ -20,7 +20,7 @@ use crate::{
 const PAGE_BYTES: usize = 4096;
 
 /// Longer than a node takes to notice a loss, and to ask its neighbours.
-const REPAIR_TIME: Duration = seconds(45);
+pub(crate) const REPAIR_TIME: Duration = seconds(45);
 
 /// A collector, and two authors that have all messages too.
 struct Plant {
@@ -83,14 +83,14 @@ impl Plant {
 
 /// What happens to a damaged page.
 #[derive(Clone, Copy, PartialEq)]
-enum Harm {
+pub(crate) enum Harm {
     OneByte,
     /// The page is zeroed, or less often has one wrong byte.
     Any,
 }
 
 /// Damages up to `count` of the pages of a stopped node's database that have `text`.
-fn damage(world: &World, member: &Member, text: &[u8], harm: Harm, count: usize, rng: &mut Rng) {
+pub(crate) fn damage(world: &World, member: &Member, text: &[u8], harm: Harm, count: usize, rng: &mut Rng) {
     let path = world.directory(member.machine).join("history/history.db");
     let mut bytes = fs::read(&path).expect("there is a database");
     let position = |page: &[u8]| page.windows(text.len()).position(|other| other == text);

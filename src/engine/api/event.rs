@@ -112,7 +112,7 @@ pub(crate) struct WholeEnvelope {
     /// [`Standing::rank`](crate::base::model::batch::Standing::rank).
     pub(crate) rank: u64,
     /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
-    /// `None` for a late message outside the cursor's skipped ranges, and for an entry of a log page.
+    /// `None` for a late message outside the cursor's skipped ranges. In a log page, it has only the position.
     pub(crate) position: Option<Step>,
     /// The message's offsets in the room's log. Empty if it is not in the log.
     pub(crate) offsets: Range<u64>,

@@ -22,4 +22,14 @@ pub(crate) struct LogPage {
     pub(crate) offsets: Range<u64>,
     /// Whether the history lacks some of these offsets.
     pub(crate) has_hole: bool,
+    pub(crate) repairs: Repairs,
+}
+
+/// The lost messages that have come back to a room's log.
+#[derive(Debug)]
+pub(crate) struct Repairs {
+    /// The offsets among which they lie. Messages of different authors may have changed places there.
+    pub(crate) offsets: Range<u64>,
+    /// How many had come back in this start of the node when the page was requested.
+    pub(crate) count: u32,
 }

@@ -15,7 +15,7 @@ use std::{collections::VecDeque, sync::Arc};
 pub(super) use self::{
     changes::MessageIndices,
     choosing::SendContext,
-    deferred::{Deferred, LogPosition, SeriesPosition, Source},
+    deferred::{Deferred, Identity, LogPosition, SeriesPosition, Source},
     record::{put, put_value},
 };
 use super::{
@@ -249,8 +249,8 @@ impl Session {
         let is_behind = queue.deferred.is_behind();
         let must_defer = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
         match source {
-            Source::Log { position, end } if must_defer => {
-                if !queue.deferred.add(position, end, options.qos) {
+            Source::Log { position, end, identity } if must_defer => {
+                if !queue.deferred.add(position, end, identity, options.qos) {
                     queue.dropped += 1;
                 }
                 return true;

@@ -22,11 +22,13 @@ pub(super) use self::{
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
+    repair::resumed_reader_awaits_repair,
     room_log::Step,
     shared::Shared,
 };
 use crate::{
     base::{
+        features,
         flat::FlatMap,
         logs,
         model::{
@@ -67,6 +69,8 @@ pub(super) struct Readers {
     paused_until: FlatMap<Room, Instant>,
     /// The listings of retained values that wait for the comparison of a room's values.
     listings: Vec<(Room, Step)>,
+    /// The MQTT server's request for a page, while it waits for the repair of a room from an offset on.
+    log_request: Option<(Room, u64, Step)>,
 }
 
 impl Rooms {
@@ -229,6 +233,13 @@ impl Readers {
         while let Some(index) = self.listings.iter().position(|(room, _)| !shared.awaits_values(room)) {
             let (_, listing) = self.listings.remove(index);
             shared.log.push_step(listing);
+        }
+        let is_due =
+            |(room, from, _): &mut (Room, u64, Step)| !resumed_reader_awaits_repair(room, *from, shared);
+        if features::MQTT.is_built
+            && let Some((.., retry)) = self.log_request.take_if(is_due)
+        {
+            shared.log.push_step(retry);
         }
         self.feed_readers(shared);
     }

@@ -147,16 +147,26 @@ pub(super) fn rewind(feed: &mut Feed, shared: &Shared) -> bool {
 
 /// Whether a follower that reads the past has to wait, because lost messages ahead of it may be back in a moment.
 pub(super) fn awaits_repair(feed: &Feed, shared: &Shared) -> bool {
-    let room = &feed.room;
-    let Some(start_point) = feed.start_point().filter(|start_point| !start_point.is_from_now) else {
-        return false;
-    };
+    let offset = feed.bookmark.unwrap_or_default();
+    match feed.start_point().filter(|start_point| !start_point.is_from_now) {
+        Some(start_point) if start_point.is_resumed => {
+            resumed_reader_awaits_repair(&feed.room, offset, shared)
+        }
+        Some(_) => is_repair_under_way(&feed.room, offset, shared),
+        None => false,
+    }
+}
+
+/// Whether a cursor or an MQTT session has to wait at `offset`. It would pass lost messages for good, so it also waits
+/// for the first neighbour after a start.
+pub(super) fn resumed_reader_awaits_repair(room: &Room, offset: u64, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(room) else { return false };
-    // A cursor would pass the messages for good, so it also waits for the first neighbour after a start.
-    let awaits_neighbour = start_point.is_resumed
-        && !state.has_caught_up
-        && shared.clocks.now() < state.joined_at + HISTORY_FIRST;
-    let is_asking = awaits_neighbour || shared.exchanges.schedule.has_work(room);
+    let awaits_neighbour = !state.has_caught_up && shared.clocks.now() < state.joined_at + HISTORY_FIRST;
+    is_repair_under_way(room, offset, shared) || (awaits_neighbour && shared.log.is_repairing(room, offset))
+}
+
+/// Whether this node is finding out what it has lost, or is asking a neighbour for messages from `offset` on.
+fn is_repair_under_way(room: &Room, offset: u64, shared: &Shared) -> bool {
     shared.log.is_searching_for_losses(room)
-        || (is_asking && shared.log.is_repairing(room, feed.bookmark.unwrap_or_default()))
+        || (shared.exchanges.schedule.has_work(room) && shared.log.is_repairing(room, offset))
 }

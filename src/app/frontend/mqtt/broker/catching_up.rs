@@ -12,7 +12,7 @@ use crate::{
         limits,
         mqtt::{
             losses::Loss,
-            session::{LogPosition, SeriesPosition, Session, Source},
+            session::{Identity, LogPosition, SeriesPosition, Session, Source},
             subscriptions::SYSTEM,
         },
     },
@@ -63,6 +63,8 @@ pub(super) struct LogReading {
     expected_offset: Option<u64>,
     /// The offsets of the envelope that is being handled. Empty if there is none, or if it is not in the log.
     current_offsets: Range<u64>,
+    /// The first message of that envelope, unless it is late.
+    current_identity: Option<Identity>,
     /// The slot of the session for which the latest page was read.
     refilled_slot: usize,
     /// The patterns with which that page was requested.
@@ -83,8 +85,20 @@ impl LogReading {
             position: LogPosition { offset: self.current_offsets.start, index },
             // Each message of an envelope has an offset.
             end: self.current_offsets.start + index as u64 + 1,
+            identity: self.current_identity.map(|first| identity_at(first, index)),
         }
     }
+}
+
+/// Returns the identity of an envelope's first message, unless the envelope is late or has no numbers.
+fn first_identity(envelope: &WholeEnvelope) -> Option<Identity> {
+    let step = envelope.position.as_ref().filter(|step| !step.is_late && step.position.next.run != 0)?;
+    let first = step.position.next.before((envelope.offsets.end - envelope.offsets.start) as u32);
+    Some(((step.position.author, first.run), first.number))
+}
+
+fn identity_at((run, first_number): Identity, index: usize) -> Identity {
+    (run, first_number.saturating_add(index as u32))
 }
 
 impl Broker {
@@ -135,6 +149,7 @@ impl Broker {
             }
         }
         self.log.current_offsets = offsets.clone();
+        self.log.current_identity = first_identity(envelope);
         handle(self);
         for slot in 0..self.sessions.len() {
             let deferred = &self.sessions[slot].queue.deferred;
@@ -256,6 +271,9 @@ impl Broker {
         if start.offset != page.offsets.start || self.patterns_of(session) != self.log.patterns {
             return;
         }
+        if self.sessions[slot].queue.deferred.cover_repairs(&page.repairs) {
+            return;
+        }
         let reached = self.refill(slot, start, end, page);
         let session = &mut self.sessions[slot];
         let lost = session.queue.deferred.advance(reached, page.has_hole);
@@ -281,16 +299,16 @@ impl Broker {
             }
             self.turn_work += data.bytes.len();
             let is_of_own_client = self.is_of_own_client(message);
+            let first = first_identity(envelope).unwrap_or_default();
             for (index, value) in data.values().enumerate() {
                 let position = LogPosition { offset: offsets.start.max(start.offset), index };
-                if position < start {
+                let queue = &mut self.sessions[slot].queue;
+                if queue.bytes >= limit {
+                    return position.max(start);
+                }
+                let is_in_span = position >= start && offsets.start + (index as u64) < end;
+                if !queue.deferred.read(identity_at(first, index)).unwrap_or(is_in_span) {
                     continue;
-                }
-                if offsets.start + index as u64 >= end {
-                    break;
-                }
-                if self.sessions[slot].queue.bytes >= limit {
-                    return position;
                 }
                 let Some(publication) = self.publication_of(message, index, &value, *age) else { continue };
                 if publication.topic.starts_with(SYSTEM) {

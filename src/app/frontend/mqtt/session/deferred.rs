@@ -6,6 +6,9 @@
 //! messages until it has caught up. Neighbouring positions form a [`Span`], so that a backlog of any length
 //! takes a few bytes.
 //!
+//! A repair of the disk can move messages to other offsets. So a span also lists its messages by their runs and
+//! numbers, which decide what the session gets. The offsets only say where to look.
+//!
 //! A message from one of this node's clients is not in the log yet when it is published. The session records
 //! the first such message, and from there on gets these messages when their envelopes come back from the
 //! room.
@@ -15,6 +18,7 @@
 //! ```text
 //! record = entry*                            each ends with NUL, and its fields are separated by spaces
 //! entry  = "span" offset, index, end, count, whether it has a hole | "own" series, number, index | "filter" offset, filter
+//!        | "run" author, run, first number, end     belongs to the span before it
 //!        | "restored" 1
 //! ```
 
@@ -25,12 +29,22 @@ use std::{
     sync::Arc,
 };
 
-use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series::Position};
+use crate::{
+    app::frontend::mqtt::publication::Publication,
+    engine::{
+        api::log_page::Repairs,
+        rooms::{history::runs::RunId, series::Position},
+    },
+};
 
 /// Maximum number of spans of one session. A span ends at a restart, and at a message that the session must
 /// not get. Beyond this number, the last span grows over such messages, since that is better than losing all
 /// that follow.
 const MAX_SPANS: usize = 128;
+
+/// Maximum number of runs that the spans of one session list together. Each commit of the journal writes them, at
+/// 50 bytes each.
+const MAX_RUNS: usize = 256;
 
 /// Maximum length of `Deferred::overtaking`. Those messages share their memory with the broker's retained
 /// messages.
@@ -50,13 +64,17 @@ pub(in crate::app::frontend::mqtt) struct SeriesPosition {
     pub(in crate::app::frontend::mqtt) index: usize,
 }
 
+/// The run of a message, and its number there.
+pub(in crate::app::frontend::mqtt) type Identity = (RunId, u32);
+
 /// Where a message can be found again.
 #[derive(Clone, Copy)]
 pub(in crate::app::frontend::mqtt) enum Source {
     /// Nowhere: the message is under `$SYS`, or comes from the room's retained messages.
     Unlogged,
-    /// In the log. `end` is the offset after the message.
-    Log { position: LogPosition, end: u64 },
+    /// In the log. `end` is the offset after the message. `identity` is `None` if the message is late, since a range
+    /// of numbers from there on could cover messages that the session has had.
+    Log { position: LogPosition, end: u64, identity: Option<Identity> },
     /// In an envelope that is on its way to the room.
     Client(SeriesPosition),
 }
@@ -97,6 +115,21 @@ struct Span {
     count: usize,
     /// Whether the history lacks a part of the span, so that messages that remain in `count` are lost.
     has_hole: bool,
+    /// For each run, the numbers from its first unread message to its last one. Empty if the span could not list
+    /// all its messages, so that the offsets decide.
+    unread: Vec<(RunId, Range<u32>)>,
+    /// The [`Repairs::count`] for which the offsets are known to cover the unread messages.
+    repair_count: Option<u32>,
+}
+
+impl Span {
+    fn new(start: LogPosition, end: u64) -> Self {
+        Span { start, end, count: 0, has_hole: false, unread: Vec::new(), repair_count: None }
+    }
+
+    fn unread_in(&mut self, run: RunId) -> Option<&mut Range<u32>> {
+        self.unread.iter_mut().find(|(other, _)| *other == run).map(|(_, numbers)| numbers)
+    }
 }
 
 impl Deferred {
@@ -119,6 +152,31 @@ impl Deferred {
         self.next().map(|(start, end)| start.offset..end)
     }
 
+    /// Extends the first span over the offsets to which repairs may have moved its messages. Returns whether it has
+    /// grown, so that a page for its former offsets is useless.
+    pub(in crate::app::frontend::mqtt) fn cover_repairs(&mut self, repairs: &Repairs) -> bool {
+        let Some(span) = self.spans.front_mut().filter(|span| !span.unread.is_empty()) else { return false };
+        let is_covered = span.repair_count.replace(repairs.count) == Some(repairs.count);
+        if is_covered || span.start.offset >= repairs.offsets.end {
+            return false;
+        }
+        self.new_filters.retain(|_, since| *since > span.start.offset);
+        span.start = span.start.min(LogPosition { offset: repairs.offsets.start, index: 0 });
+        span.end = span.end.max(repairs.offsets.end);
+        true
+    }
+
+    /// Marks a message of the first span as read, and returns whether it was unread. Returns `None` if the span lists
+    /// no messages.
+    pub(in crate::app::frontend::mqtt) fn read(&mut self, (run, number): Identity) -> Option<bool> {
+        let span = self.spans.front_mut().filter(|span| !span.unread.is_empty())?;
+        let Some(unread) = span.unread_in(run).filter(|unread| unread.contains(&number)) else {
+            return Some(false);
+        };
+        unread.start = number + 1;
+        Some(true)
+    }
+
     /// Advances the first span to a position, after all before it was read. Returns the number of messages
     /// that have turned out to be lost.
     pub(in crate::app::frontend::mqtt) fn advance(&mut self, position: LogPosition, has_hole: bool) -> usize {
@@ -126,7 +184,8 @@ impl Deferred {
         self.is_changed = true;
         span.start = position;
         span.has_hole |= has_hole;
-        if position.offset < span.end {
+        let has_unread = span.unread.is_empty() || span.unread.iter().any(|(_, unread)| !unread.is_empty());
+        if position.offset < span.end && has_unread {
             return 0;
         }
         let lost = if span.has_hole { span.count } else { 0 };
@@ -151,7 +210,7 @@ impl Deferred {
         }
         let Some(first_cut) = self.spans.iter().position(|span| span.end > offset) else { return 0 };
         let start = LogPosition { offset, index: 0 };
-        let mut merged = Span { start, end: offset, count: 0, has_hole: true };
+        let mut merged = Span { has_hole: true, ..Span::new(start, offset) };
         for span in self.spans.drain(first_cut..) {
             merged.start = merged.start.min(span.start);
             merged.end = merged.end.max(span.end);
@@ -185,16 +244,31 @@ impl Deferred {
     }
 
     /// Defers a message of the log. Returns `false` if no span can hold it, so that the message is lost.
-    pub(super) fn add(&mut self, position: LogPosition, end: u64, qos: u8) -> bool {
-        let count = usize::from(qos > 0);
+    pub(super) fn add(
+        &mut self,
+        position: LogPosition,
+        end: u64,
+        identity: Option<Identity>,
+        qos: u8,
+    ) -> bool {
         let is_full = self.spans.len() >= MAX_SPANS;
-        match self.spans.back_mut() {
+        let run_count: usize = self.spans.iter().map(|span| span.unread.len()).sum();
+        let (span, is_listing) = match self.spans.back_mut() {
             Some(last) if (self.is_open || is_full) && last.start <= position => {
-                last.end = last.end.max(end);
-                last.count = last.count.saturating_add(count);
+                let is_listing = !last.unread.is_empty();
+                (last, is_listing)
             }
             _ if is_full => return false,
-            _ => self.spans.push_back(Span { start: position, end, count, has_hole: false }),
+            _ => (self.spans.push_back_mut(Span::new(position, end)), true),
+        };
+        span.end = span.end.max(end);
+        span.count = span.count.saturating_add(usize::from(qos > 0));
+        match identity.map(|(run, number)| (run, number, span.unread_in(run))) {
+            Some((_, number, Some(unread))) if unread.end <= number => unread.end = number.saturating_add(1),
+            Some((run, number, None)) if is_listing && run_count < MAX_RUNS => {
+                span.unread.push((run, number..number.saturating_add(1)));
+            }
+            _ => span.unread = Vec::new(),
         }
         self.is_open = true;
         self.is_changed = true;
@@ -261,6 +335,8 @@ impl Deferred {
         self.subscribe_offset = log_end;
         if is_new {
             self.new_filters.insert(filter.into(), log_end);
+            // The filter then applies to a span as a whole, wherever its messages lie.
+            self.close();
             self.is_changed = true;
         }
     }
@@ -320,11 +396,13 @@ impl Deferred {
                 fields.split(' ').map(|field| field.parse().ok()).collect::<Option<_>>()?;
             match (kind, &numbers[..]) {
                 ("span", &[offset, index, end, count, has_hole]) => deferred.spans.push_back(Span {
-                    start: LogPosition { offset, index: index as usize },
-                    end,
                     count: count.min(u32::MAX.into()) as usize,
                     has_hole: has_hole != 0,
+                    ..Span::new(LogPosition { offset, index: index as usize }, end)
                 }),
+                ("run", &[author, run, first, end]) => {
+                    deferred.spans.back_mut()?.unread.push(((author, run), first as u32..end as u32));
+                }
                 ("own", &[series, number, index]) => {
                     let envelope = Position { series: series as u32, number: number as u32 };
                     deferred.first_awaited_own = Some(SeriesPosition { envelope, index: index as usize });
@@ -340,8 +418,11 @@ impl Deferred {
 /// Writes the record, which is empty if nothing is deferred.
 impl fmt::Display for Deferred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Span { start, end, count, has_hole } in &self.spans {
+        for Span { start, end, count, has_hole, unread, .. } in &self.spans {
             write!(f, "span {} {} {end} {count} {}\0", start.offset, start.index, u8::from(*has_hole))?;
+            for ((author, run), numbers) in unread {
+                write!(f, "run {author} {run} {} {}\0", numbers.start, numbers.end)?;
+            }
         }
         if let Some(SeriesPosition { envelope, index }) = self.first_awaited_own {
             write!(f, "own {} {} {index}\0", envelope.series, envelope.number)?;

@@ -1,17 +1,18 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
 //! The server requests a range of offsets, and gets one page at a time.
 //!
-//! A page has a hole if it covers offsets for which the history has no message.
+//! A page has a hole if it covers offsets for which the history has no message. So a page waits while lost
+//! messages may be back in a moment.
 
 use std::ops::Range;
 
 use crate::{
-    base::model::Room,
+    base::model::{Room, cursor::Step},
     engine::{
         api::{
             Audience, WholeEnvelope,
             internal::Responder,
-            log_page::{LogPage, LogRequest},
+            log_page::{LogPage, LogRequest, Repairs},
         },
         rooms::{
             history::{
@@ -19,7 +20,9 @@ use crate::{
                 query::{Found, Query},
                 sieve::Wanted,
             },
-            service::{Rooms, presentation::presented_batch, shared::Shared},
+            service::{
+                Rooms, presentation::presented_batch, repair::resumed_reader_awaits_repair, shared::Shared,
+            },
         },
     },
 };
@@ -31,26 +34,45 @@ const PAGE_BYTES: usize = 64 * 1024;
 impl Rooms {
     /// Answers the server with the page at the beginning of the requested offsets.
     pub(crate) fn log_page(&mut self, room: &Room, request: LogRequest, responder: Responder<LogPage>) {
-        let LogRequest { offsets, patterns } = request;
-        let wanted = patterns.map(|patterns| Wanted::Subjects { patterns, has_attachments: false });
+        self.query_log_page(room, request, responder);
+        self.route_answers();
+    }
+
+    fn query_log_page(&mut self, room: &Room, request: LogRequest, responder: Responder<LogPage>) {
+        let wanted =
+            request.patterns.clone().map(|patterns| Wanted::Subjects { patterns, has_attachments: false });
         let shortcuts = self.shared.shortcuts(room, wanted);
+        let repair_count = self.shared.log.logged(room).map_or(0, |state| state.repair_count);
+        let from = request.offsets.start;
         self.shared.log.query_with(
             room,
-            Query::FromOffset(offsets.start),
+            Query::FromOffset(from),
             shortcuts,
             Box::new(move |room, found, rooms| {
-                responder.send(Ok(page_of(room, offsets, &found, &rooms.shared)))
+                // The query itself may have met damage.
+                if !resumed_reader_awaits_repair(room, from, &rooms.shared) {
+                    return responder.send(Ok(page_of(
+                        room,
+                        request.offsets,
+                        &found,
+                        repair_count,
+                        &rooms.shared,
+                    )));
+                }
+                let key = room.clone();
+                let retry = move |rooms: &mut Rooms| rooms.query_log_page(&key, request, responder);
+                rooms.readers.log_request = Some((room.clone(), from, Box::new(retry)));
             }),
         );
-        self.route_answers();
     }
 }
 
 /// Builds a page from the entries that its query has found. The page covers at least one offset.
-fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> LogPage {
+fn page_of(room: &Room, wanted: Range<u64>, found: &Found, repair_count: u32, shared: &Shared) -> LogPage {
+    let repairs = Repairs { offsets: shared.log.reordered_offsets(room), count: repair_count };
     // Among repaired messages, the wanted ones may have moved to other offsets.
-    let has_hole = shared.log.reordered_offsets(room).contains(&wanted.start);
-    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole };
+    let has_hole = repairs.offsets.contains(&wanted.start);
+    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole, repairs };
     let mut has_more = found.continues_at.is_some();
     let mut bytes = 0;
     for entry in found.entries.iter().filter(|entry| entry.offsets().end > wanted.start) {
@@ -80,7 +102,7 @@ fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeE
     let batch = presented_batch(room, entry, origin, shared)?;
     Some(WholeEnvelope {
         rank: batch.standing.rank,
-        position: None,
+        position: Some(Step { position: entry.message_info().end, ..Step::default() }),
         offsets: entry.offsets(),
         age: shared.log.age_of(room, &batch, &shared.clocks),
         is_earlier: batch.is_earlier(),

@@ -52,9 +52,10 @@ impl RoomLog {
 
     /// Gives the disk a message that it may have lost. Readers are not notified, since they may have had it.
     pub(crate) fn repair(&mut self, room: &Room, entry: Entry, now: Instant) {
-        // A neighbour may have asked this node for the message in vain.
-        if let Some(ledger) = self.ledger_mut(room) {
-            ledger.mark_changed(entry.run());
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.repair_count = state.repair_count.wrapping_add(1);
+            // A neighbour may have asked this node for the message in vain.
+            state.order.ledger.mark_changed(entry.run());
         }
         if let Some(store) = self.store_mut() {
             store.archive.write(room, Write::Repair(entry), now);

@@ -47,6 +47,8 @@ pub(crate) struct LoggedRoom {
     /// Whether this node is leaving, and so stops waiting for missing messages that it could fetch when it is
     /// back.
     pub(crate) is_leaving: bool,
+    /// How many lost messages have come back since the join.
+    pub(crate) repair_count: u32,
     /// Whether this node has stayed in the room, now or before it last left, as opposed to only visiting it.
     pub(super) has_stayed: bool,
     /// The retained values that this node wrote while it had no neighbour.
@@ -126,6 +128,7 @@ impl RoomLog {
             wants_history: true,
             has_caught_up: false,
             is_leaving: false,
+            repair_count: 0,
             lone_values: Vec::new(),
             rewound_at: now,
             last_queued_at: now,
