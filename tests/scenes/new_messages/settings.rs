@@ -11,6 +11,7 @@ use crate::{
     mqtt_leaves::{BROKER, connect, subscribe},
     numbered::{Author, follow_with, meet, separate},
     room::{DISK, MEMORY, Member, ROOM, private_room, public_room, seconds},
+    simulate,
 };
 
 /// The payload of each subject.
@@ -178,4 +179,31 @@ fn retained_messages_arrive_ahead_of_the_past_or_are_a_gap() {
     for seed in warren_sim::seeds(0..effort(2, 48)) {
         warren_sim::simulate(env!("CARGO_BIN_EXE_warren"), seed, |world| play(world, seed));
     }
+}
+
+#[test]
+fn a_member_that_has_reached_no_other_waits_for_one_and_then_reports_a_gap() {
+    const LAST: &[&str] = &["sub", "den/set/#", "--last", "--timeout", "1"];
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK, MEMORY]);
+        world.stop(bob.machine);
+        let mut writer =
+            Writer { author: Author::new(&ada, 0), settings: Settings::new(), versions: Vec::new() };
+        writer.set(world, 0);
+        world.cut(ada.machine, bob.machine);
+        bob.start(world);
+        let output = world.command(bob.machine, LAST);
+        assert!(output.stderr.iter().any(|line| line.contains("may be missing")), "{output:?}");
+        assert_eq!(list(world, &bob), (Settings::new(), true));
+
+        world.stop(bob.machine);
+        bob.start(world);
+        let command = world.spawn_command(bob.machine, LAST);
+        world.run_for(seconds(3));
+        meet(world, &ada, &bob);
+        let output = world.wait_for_command(command);
+        assert!(output.stdout == ["v0"] && output.stderr.is_empty(), "{output:?}");
+        separate(world, &ada, &bob);
+        assert_eq!(list(world, &bob), (writer.settings, false));
+    });
 }

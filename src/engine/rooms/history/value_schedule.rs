@@ -83,6 +83,11 @@ impl ValueSchedule {
         self.awaited_until(room).is_some()
     }
 
+    /// Whether the node has neighbours in a room, and is no longer unsure.
+    pub(crate) fn is_sure(&self, room: &Room) -> bool {
+        self.rooms.get(room).is_some_and(|state| state.awaited_until.is_none())
+    }
+
     /// Returns until when answers wait, if the node is unsure.
     pub(crate) fn awaited_until(&self, room: &Room) -> Option<Instant> {
         self.rooms.get(room)?.awaited_until

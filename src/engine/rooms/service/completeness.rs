@@ -15,6 +15,7 @@ use crate::{
         rooms::history::{
             Entry,
             ledger::unreadable::{Summary, Unreadable},
+            limits::HISTORY_FIRST,
         },
     },
 };
@@ -34,12 +35,20 @@ impl Shared {
 
     /// Whether answers about retained values wait, because this node is about to compare those with a neighbour's.
     pub(super) fn awaits_values(&self, room: &Room) -> bool {
-        self.exchanges.values.awaited_until(room).is_some_and(|until| self.clocks.now() < until)
+        let now = self.clocks.now();
+        if let Some(until) = self.exchanges.values.awaited_until(room) {
+            return now < until;
+        }
+        let state = self.log.logged(room);
+        let awaits_neighbour =
+            state.is_some_and(|state| !state.has_caught_up && now < state.joined_at + HISTORY_FIRST);
+        awaits_neighbour && self.has_unfetched_values(room)
     }
 
     /// Whether that comparison takes so long that answers no longer wait for it.
     pub(super) fn are_values_overdue(&self, room: &Room) -> bool {
-        self.exchanges.values.is_unsure(room) && !self.awaits_values(room)
+        (self.exchanges.values.is_unsure(room) || self.has_unfetched_values(room))
+            && !self.awaits_values(room)
     }
 
     /// Whether an entry of the history has a message whose key this node no longer has.

@@ -27,12 +27,25 @@ use crate::{
 impl Shared {
     /// Notes that a room's values have to be compared with a peer, if both of them want values.
     pub(crate) fn expect_values(&mut self, room: &Room, peer: PeerId) {
-        let wants_values = self.log.history().is_on()
-            && self.log.logged(room).is_some_and(|state| state.wants_history)
-            && !self.membership.privacy().is_keeper_of(room);
-        if wants_values && self.membership.joined().get(room).is_some_and(|state| !state.is_sender(&peer)) {
+        if self.wants_values(room)
+            && self.membership.joined().get(room).is_some_and(|state| !state.is_sender(&peer))
+        {
             self.exchanges.values.on_neighbour(room, peer, self.clocks.now());
         }
+    }
+
+    fn wants_values(&self, room: &Room) -> bool {
+        self.log.history().is_on()
+            && self.log.logged(room).is_some_and(|state| state.wants_history)
+            && !self.membership.privacy().is_keeper_of(room)
+    }
+
+    /// Whether this node knows that a room has other members, and has never fetched their values.
+    pub(crate) fn has_unfetched_values(&self, room: &Room) -> bool {
+        self.log.logged(room).is_some_and(|state| !state.has_fetched_values)
+            && !self.exchanges.values.is_sure(room)
+            && self.wants_values(room)
+            && self.membership.has_permanent_members(room)
     }
 
     /// Makes this node unsure of a room's values, although it has kept its neighbours.
@@ -61,6 +74,9 @@ impl Recovery {
     }
 
     fn poll_values_of(&self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        if shared.exchanges.values.is_sure(room) {
+            shared.log.on_values_fetched(room);
+        }
         let Shared { membership, exchanges, .. } = shared;
         // In a private room, a subscriber becomes a neighbour only when it has proved that it is a member.
         let is_present = |peer: &PeerId| {

@@ -186,6 +186,14 @@ impl RoomLog {
     }
 }
 
+impl Membership {
+    /// Whether a room is private and has permanent members. A node that lacks the roster has been invited by one.
+    pub(crate) fn has_permanent_members(&self, room: &Room) -> bool {
+        self.knows_private_room(room)
+            && permanent_members(room, self).is_none_or(|members| !members.is_empty())
+    }
+}
+
 /// Returns `None` unless this node knows the room's roster. A leaf leaves the members to its hub.
 fn permanent_members(room: &Room, membership: &Membership) -> Option<Vec<Device>> {
     if membership.leaf(room).is_some() {

@@ -44,6 +44,8 @@ pub(crate) struct LoggedRoom {
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
     pub(crate) has_caught_up: bool,
+    /// Whether this node has ever compared the room's retained values with a neighbour's, as far as it remembers.
+    pub(crate) has_fetched_values: bool,
     /// Whether this node is leaving, and so stops waiting for missing messages that it could fetch when it is
     /// back.
     pub(crate) is_leaving: bool,
@@ -123,6 +125,7 @@ impl RoomLog {
         }
         let state = LoggedRoom {
             has_stayed,
+            has_fetched_values: order.ledger.undelivered.has_met_member,
             order,
             joined_at: now,
             wants_history: true,
@@ -186,6 +189,12 @@ impl RoomLog {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
             state.rewound_at = clocks.now();
+        }
+    }
+
+    pub(crate) fn on_values_fetched(&mut self, room: &Room) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.has_fetched_values = true;
         }
     }
 
