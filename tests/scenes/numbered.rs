@@ -98,7 +98,7 @@ impl Author {
 }
 
 impl Read {
-    fn of(event: &Event) -> Self {
+    pub(crate) fn of(event: &Event) -> Self {
         if event.is("gap") {
             let count = event["count"].as_u64().expect("a gap has a count") as usize;
             return if event.flag("unknown") { Read::UnknownGap } else { Read::Gap(count) };

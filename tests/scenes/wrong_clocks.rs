@@ -352,3 +352,30 @@ fn only_the_time_off_and_the_running_time_count_towards_the_end_of_a_permission(
         assert_eq!(minutes_left(world), None);
     });
 }
+
+#[test]
+fn a_live_reader_gets_a_gap_for_a_message_that_its_node_may_have_had_before_its_start() {
+    simulate(|world| {
+        let [ada, cy, bob] = public_room(world, [MEMORY, MEMORY, &[MEMORY, &["--live"]].concat()]);
+        world.stop(bob.machine);
+        let mut author = Author::new(&ada, 0);
+        author.publish(world, 1);
+        world.run_for(seconds(5));
+        world.set_isolated(bob.machine, true);
+        set_clock(world, &bob, HOUR);
+        bob.start(world);
+        for _ in 0..2 {
+            author.publish(world, 1);
+            wait_until_stored(world, &cy, author.count);
+            world.run_for(seconds(5));
+        }
+        world.set_isolated(bob.machine, false);
+        world.cut(cy.machine, bob.machine);
+        meet(world, &ada, &bob);
+        wait_until_stored(world, &bob, 3);
+        world.run_for(seconds(5));
+        let events =
+            world.node_events(bob.machine).iter().filter(|event| event.is("gap") || event.is("data"));
+        assert_eq!(Vec::from_iter(events.map(Read::of)), [Gap(1), Line(2)]);
+    });
+}

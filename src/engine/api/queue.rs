@@ -114,11 +114,7 @@ pub(crate) struct Queue {
 impl Queue {
     /// Whether the reader wants a batch of a room that it does not follow.
     pub(super) fn wants(&self, batch: &Batch) -> bool {
-        let Some(message) = &batch.message else { return false };
-        if self.wants_only_chat && !message.content.is_conversation() {
-            return false;
-        }
-        if self.filter.is_some() || !self.wants_unfollowed_rooms() || self.lead.has_passed(batch) {
+        if !self.wants_if_live(batch) {
             return false;
         }
         match batch.origin {
@@ -127,6 +123,19 @@ impl Queue {
             Origin::Client(client) => self.wants_own_messages || client != self.client,
             Origin::Configuration => false,
         }
+    }
+
+    /// Whether the reader leaves out an earlier batch only because it wants nothing but live messages.
+    pub(crate) fn skips_as_earlier(&self, batch: &Batch) -> bool {
+        self.skips_earlier && self.wants_if_live(batch)
+    }
+
+    fn wants_if_live(&self, batch: &Batch) -> bool {
+        let Some(message) = &batch.message else { return false };
+        if self.wants_only_chat && !message.content.is_conversation() {
+            return false;
+        }
+        self.filter.is_none() && self.wants_unfollowed_rooms() && !self.lead.has_passed(batch)
     }
 
     /// Whether the reader accepts messages of the rooms that it does not follow.
@@ -249,7 +258,7 @@ impl Queue {
         self.wake();
     }
 
-    pub(super) fn push(&mut self, event: &Arc<Event>) {
+    pub(crate) fn push(&mut self, event: &Arc<Event>) {
         if self.filter.is_some_and(|wants| !wants(event)) {
             return;
         }

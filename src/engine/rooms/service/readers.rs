@@ -22,6 +22,7 @@ pub(super) use self::{
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
+    recovered::report_if_withheld,
     repair::resumed_reader_awaits_repair,
     room_log::Step,
     shared::Shared,
@@ -168,6 +169,7 @@ impl Readers {
             // A gap of 0 messages has an unknown size.
             report_gap(room, batch, 0, is_leaving, shared, cx);
         }
+        report_if_withheld(room, batch, shared);
         let now = shared.clocks.time();
         match &batch.message {
             Some(message) if batch.is_earlier() => self.backlog(room).push(message, now),

@@ -1,7 +1,7 @@
 //! Adds the messages to the log that gossip has not delivered directly: those from a neighbour's history, and
 //! the [replacements](crate::base::model::links) of edited or deleted messages.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 
@@ -16,6 +16,7 @@ use crate::{
         },
     },
     engine::{
+        api::Event,
         limits::HISTORY_YOUNG,
         rooms::{
             envelope::Header,
@@ -72,10 +73,42 @@ pub(super) fn accept_recovered(
     is_stored
 }
 
+/// Whether a message's age says that it was written since this node joined and, unless it is of a series, within
+/// [`HISTORY_YOUNG`].
+fn seems_new(batch: &Batch, state: &LoggedRoom, clocks: &Clocks) -> bool {
+    batch.written.age(clocks.steady()) <= max_live_age(batch, state, clocks)
+}
+
+fn max_live_age(batch: &Batch, state: &LoggedRoom, clocks: &Clocks) -> Duration {
+    let since_join = clocks.now() - state.joined_at;
+    if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) }
+}
+
+/// Gives the readers of only live messages a gap for an appended batch that is new by its exact age, but counts as
+/// history because it could be a replay.
+pub(super) fn report_if_withheld(room: &Room, batch: &Batch, shared: &Shared) {
+    let Some(state) = shared.log.logged(room) else { return };
+    if !batch.is_earlier() || !batch.written.is_exact || !seems_new(batch, state, &shared.clocks) {
+        return;
+    }
+    let gap = Arc::new(Event::Gap {
+        room: room.clone(),
+        peer: Some(batch.author),
+        nick: batch.nick.clone(),
+        count: batch.messages,
+        is_of_leaf: false,
+    });
+    shared.membership.event_bus().each_reader(&mut |feeds, queue| {
+        let is_follower = feeds.iter().any(|feed| feed.is_follower() && feed.room == *room);
+        if !is_follower && queue.skips_as_earlier(batch) {
+            queue.push(&gap);
+        }
+    });
+}
+
 /// Whether a fetched message is delivered like a live one, and not as history.
 ///
-/// It must have been written since this node joined and, unless it is of a series, within [`HISTORY_YOUNG`].
-/// A neighbour could claim any age for a replay, so one of three witnesses has to agree with that age:
+/// It must [seem new](seems_new). A neighbour could claim any age for a replay, so one of three witnesses has to agree with that age:
 ///
 /// | Witness | Condition |
 /// |---|---|
@@ -83,13 +116,12 @@ pub(super) fn accept_recovered(
 /// | The author | It is that neighbour, and the age is exact |
 /// | A live message of the author | Its timestamp fits the age, and the age is exact |
 fn is_only_late(batch: &Batch, fetch: Fetch, state: &LoggedRoom, clocks: &Clocks) -> bool {
-    let since_join = clocks.now() - state.joined_at;
-    let max_age = if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
-    if batch.written.age(clocks.steady()) > max_age {
+    if !seems_new(batch, state, clocks) {
         return false;
     }
+    let since_join = clocks.now() - state.joined_at;
     let now = clocks.time();
-    let mut earliest = now.back(max_age);
+    let mut earliest = now.back(max_live_age(batch, state, clocks));
     // A clock that was taken from a peer may be behind, and readers may have had the message before a restart.
     if clocks.hybrid().is_borrowed() && !batch.is_of_series() {
         earliest = earliest.max(now.back(since_join).ahead(BORROWED_TIME_LAG));
