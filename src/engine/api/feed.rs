@@ -20,6 +20,8 @@
 
 mod ahead;
 mod overtaken;
+#[cfg(test)]
+mod tests;
 
 use std::{ops::Range, sync::Arc};
 
@@ -486,11 +488,9 @@ impl Feed {
             // The reader has been offered all that followed its beginning, whenever the run's end is dated.
             self.leave_out(info.end, delivery.now);
         }
-        let searches = false;
         if self.bookmark.is_none()
             && queue.has_space_for(batch)
-            && (!queue.is_broker()
-                || self.unsearched_successors(info.end, searches, delivery.may_precede).is_empty())
+            && !(queue.is_broker() && self.needs_successor_search(info.end, delivery.may_precede))
         {
             return self.queue_batch(delivery, queue);
         }

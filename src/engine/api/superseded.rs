@@ -77,18 +77,22 @@ impl Overtaking {
         overtaken
     }
 
+    /// Whether [`Self::begin_search`] would return any messages.
+    pub(super) fn needs_search(&mut self, end: Position, may_precede: MayPrecede<'_>) -> bool {
+        self.unrecorded_of(end.author).iter().any(|stretch| stretch.needs_search(end, may_precede))
+    }
+
     /// Returns the messages after `end` whose subjects are unknown, and that the history has not been searched for.
-    /// They count as searched for from now on, if the caller `searches`.
-    pub(super) fn unsearched_successors(
+    /// They count as searched for from now on.
+    pub(super) fn begin_search(
         &mut self,
         end: Position,
-        searches: bool,
         may_precede: MayPrecede<'_>,
     ) -> Vec<(u64, Range<u32>)> {
         let mut successors = Vec::new();
         for stretch in self.unrecorded_of(end.author) {
-            if !stretch.is_searched && stretch.follows(end, may_precede) {
-                stretch.is_searched = searches;
+            if stretch.needs_search(end, may_precede) {
+                stretch.is_searched = true;
                 successors.push((stretch.run, stretch.numbers.clone()));
             }
         }
@@ -142,20 +146,10 @@ impl Overtaking {
     }
 
     fn unrecorded_of(&mut self, author: Author) -> &mut Vec<Unrecorded> {
-        let mut stretches = Vec::new();
-        let has_messages = |read: &&Position| read.time > Timestamp::default();
-        for read in self.beginning.of_author(author).filter(has_messages) {
-            let SequenceNumber { run, number: mut end } = read.next;
-            // The reader has not got what it has skipped.
-            while end > 0 {
-                let gaps = self.beginning.skipped.gaps().filter(|gap| (gap.author, gap.run) == (author, run));
-                let earlier = gaps.map(|gap| &gap.numbers).filter(|gap| gap.start < end);
-                let gap = earlier.max_by_key(|gap| gap.start).map_or(0..0, Range::clone);
-                stretches.push(Unrecorded { run, numbers: gap.end..end, is_searched: false });
-                end = gap.start;
-            }
+        if !self.unrecorded.contains_key(&author) {
+            self.unrecorded.insert(author, Unrecorded::all_of(&self.beginning, author));
         }
-        self.unrecorded.get_or_insert(author, stretches)
+        self.unrecorded.get_or_insert(author, Vec::new())
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -164,6 +158,28 @@ impl Overtaking {
 }
 
 impl Unrecorded {
+    /// Returns the messages of an author that a cursor has read.
+    fn all_of(cursor: &Cursor, author: Author) -> Vec<Self> {
+        let mut stretches = Vec::new();
+        let has_messages = |read: &&Position| read.time > Timestamp::default();
+        for read in cursor.of_author(author).filter(has_messages) {
+            let SequenceNumber { run, number: mut end } = read.next;
+            // The reader has not got what it has skipped.
+            while end > 0 {
+                let gaps = cursor.skipped.gaps().filter(|gap| (gap.author, gap.run) == (author, run));
+                let earlier = gaps.map(|gap| &gap.numbers).filter(|gap| gap.start < end);
+                let gap = earlier.max_by_key(|gap| gap.start).map_or(0..0, Range::clone);
+                stretches.push(Unrecorded { run, numbers: gap.end..end, is_searched: false });
+                end = gap.start;
+            }
+        }
+        stretches
+    }
+
+    fn needs_search(&self, end: Position, may_precede: MayPrecede<'_>) -> bool {
+        !self.is_searched && self.follows(end, may_precede)
+    }
+
     /// Whether one of the messages may have been written after the message before `end`.
     fn follows(&self, end: Position, may_precede: MayPrecede<'_>) -> bool {
         let own_end = SequenceNumber { run: self.run, number: self.numbers.end };

@@ -40,19 +40,18 @@ impl Feed {
         overtaken
     }
 
-    /// Returns the runs and numbers for which to search the history before a batch that ends at `end`. If the caller
-    /// `searches`, they are not returned again.
-    pub(crate) fn unsearched_successors(
+    /// Whether the history has to be searched before a batch that ends at `end`.
+    pub(super) fn needs_successor_search(&mut self, end: Position, may_precede: MayPrecede<'_>) -> bool {
+        self.overtaking_if_late(end).is_some_and(|record| record.needs_search(end, may_precede))
+    }
+
+    /// Returns the runs and numbers for that search. They are not returned again.
+    pub(crate) fn begin_successor_search(
         &mut self,
         end: Position,
-        searches: bool,
         may_precede: MayPrecede<'_>,
     ) -> Vec<(u64, Range<u32>)> {
-        if self.cursor.skipped.find(end).is_none() {
-            return Vec::new();
-        }
-        let overtaking = self.overtaking();
-        overtaking.map_or(Vec::new(), |record| record.unsearched_successors(end, searches, may_precede))
+        self.overtaking_if_late(end).map_or(Vec::new(), |record| record.begin_search(end, may_precede))
     }
 
     /// Records a batch that such a search has found. `has_more` is whether the search was cut short.
@@ -66,6 +65,11 @@ impl Feed {
         if let Some(overtaking) = self.overtaking() {
             overtaking.record_found(subjects_of(batch), end, (batch.place.number, has_more), may_precede);
         }
+    }
+
+    fn overtaking_if_late(&mut self, end: Position) -> Option<&mut Overtaking> {
+        self.cursor.skipped.find(end)?;
+        self.overtaking()
     }
 
     fn overtaking(&mut self) -> Option<&mut Overtaking> {

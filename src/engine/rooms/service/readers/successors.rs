@@ -21,10 +21,9 @@ use crate::{
 
 /// Returns the query that has to precede the batch that ends at `end`.
 pub(super) fn query(feed: &mut Feed, end: Position, ledger: &Ledger) -> Option<Query> {
-    let searches = true;
     let may_precede = |author, run, other| ledger.run_order.may_precede(author, run, other);
     let mut wants = Vec::new();
-    for (run, numbers) in feed.unsearched_successors(end, searches, &may_precede) {
+    for (run, numbers) in feed.begin_successor_search(end, &may_precede) {
         wants.push(Want { run: (end.author, run), numbers, only_chat: false, since: Steady::MIN });
     }
     wants.sort_unstable_by_key(|want| (want.run, want.numbers.start));
