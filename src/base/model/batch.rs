@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::{
     Message, Nick, Timestamp,
-    cursor::{Author, SequenceNumber, SourceRange},
+    cursor::{Author, SequenceNumber, SourceRange, author_of},
     dating::{Dating, Steady},
 };
 use crate::base::features;
@@ -168,6 +168,15 @@ impl Batch {
         let data = self.message.as_ref().and_then(|message| message.content.data());
         let (_, winner) = self.standing.winner;
         data.is_some_and(|data| data.is_retained) && winner.run == 0 && self.standing.winner_offset.is_none()
+    }
+
+    /// Returns a hash of the author and place of the message that has superseded this one, or else of its own.
+    pub(crate) fn winner_key(&self) -> u64 {
+        let has_lost = self.standing.winner.1.run != 0;
+        let (author, place) =
+            if has_lost { self.standing.winner } else { (author_of(&self.author), self.place) };
+        // Any large odd factor keeps the numbers of neighbouring runs apart.
+        (author ^ place.run).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(place.number.into())
     }
 
     /// Whether the batch belongs to the series of an MQTT server.

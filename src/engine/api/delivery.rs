@@ -163,6 +163,7 @@ impl<'a> Delivery<'a> {
         let envelope = WholeEnvelope {
             message,
             rank: batch.standing.rank,
+            winner_key: batch.winner_key(),
             position,
             offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(batch.messages)),
             age: self.age,

@@ -111,6 +111,8 @@ pub(crate) struct WholeEnvelope {
     /// Of two retained messages with the same subject, the one with the higher rank wins. See
     /// [`Standing::rank`](crate::base::model::batch::Standing::rank).
     pub(crate) rank: u64,
+    /// See [`Batch::winner_key`](crate::base::model::batch::Batch::winner_key).
+    pub(crate) winner_key: u64,
     /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
     /// `None` for a late message outside the cursor's skipped ranges. In a log page, it has only the position.
     pub(crate) position: Option<Step>,

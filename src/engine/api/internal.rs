@@ -90,8 +90,9 @@ pub(crate) struct StreamService {
 pub(crate) enum Retained {
     /// The next retained messages and deletions, oldest first, and the walk from which to continue. Each
     /// entry is a message, its rank and its age. Of two messages with the same subject, the one with the
-    /// higher rank wins.
-    Values(Vec<(Message, u64, Duration)>, Box<Walk>),
+    /// higher rank wins. A message that the log has yet to get also has its
+    /// [key](crate::base::model::batch::Batch::winner_key).
+    Values(Vec<(Message, u64, Duration, Option<u64>)>, Box<Walk>),
     /// The hashes of the subjects of all retained messages, in ascending order.
     Subjects(Vec<u64>),
 }

@@ -8,8 +8,8 @@ use warren_sim::{Follower, MqttId, World, serde_json::json};
 
 use super::{FETCH_SECONDS, PADDING, PROMPTLY};
 use crate::{
-    mqtt_leaves::{BROKER, connect, subscribe},
-    numbered::{Author, follow_with, meet, separate},
+    mqtt_leaves::{BROKER, connect, payloads, subscribe, wait_for},
+    numbered::{Author, follow_with, meet, restart, separate},
     room::{DISK, MEMORY, Member, ROOM, private_room, public_room, seconds},
     simulate,
 };
@@ -205,5 +205,32 @@ fn a_member_that_has_reached_no_other_waits_for_one_and_then_reports_a_gap() {
         assert!(output.stdout == ["v0"] && output.stderr.is_empty(), "{output:?}");
         separate(world, &ada, &bob);
         assert_eq!(list(world, &bob), (writer.settings, false));
+    });
+}
+
+#[test]
+fn a_persistent_session_gets_each_setting_once_although_its_broker_restarts_during_the_fetch() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK, &[DISK, BROKER].concat()]);
+        let mut writer =
+            Writer { author: Author::new(&ada, PADDING), settings: Settings::new(), versions: Vec::new() };
+        separate(world, &ada, &bob);
+        writer.author.publish_burst(world, 80);
+        writer.set(world, 0);
+        writer.set(world, 0);
+        world.run_for(seconds(10));
+        world.change_link(ada.machine, bob.machine, |link| link.bytes_per_second = 16_000);
+        let before = connect(world, bob.machine, "display", true);
+        subscribe(world, before, "set/#");
+        meet(world, &ada, &bob);
+        wait_for(world, before, "set/0", "v1");
+        world.run_for(seconds(1));
+        restart(world, &bob);
+        restart(world, &bob);
+        writer.set(world, 1);
+        let after = connect(world, bob.machine, "display", true);
+        world.run_for(seconds(200));
+        assert_eq!(payloads(world, after, "set/0"), [""; 0]);
+        assert_eq!(payloads(world, after, "set/1"), ["v2"]);
     });
 }

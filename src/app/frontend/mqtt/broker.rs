@@ -103,6 +103,11 @@ pub(super) struct Broker {
     /// Whether the end of the journal was lost to damage, so that the queues may lack messages of this node's
     /// own clients.
     pub(super) may_lack_own_messages: bool,
+    /// The [keys](WholeEnvelope::winner_key) of the retained messages that were fetched ahead of the past, in the order
+    /// of their arrival. A restored session that has got one must not get it, or an older version, from the log.
+    early_keys: Vec<u64>,
+    /// The index in `early_keys` for the missed envelope that is being distributed.
+    early_index: Option<usize>,
     /// Whether the sessions come from the journal, as after a crash.
     pub(super) is_recovered: bool,
     /// While publishers wait for a slow subscriber, the time at which they stop waiting.
@@ -197,6 +202,8 @@ impl Broker {
             leaf: None,
             is_site: false,
             may_lack_own_messages: false,
+            early_keys: Vec::new(),
+            early_index: None,
             is_recovered: false,
             congested_until: None,
             no_waiting_until: Uptime(0),
@@ -538,6 +545,7 @@ impl Broker {
         // That call leaves out the restored sessions, except after a gap (see `Provenance::Mirrored`).
         let has_reached_all_sessions = changes_retained && self.has_gap;
         if !has_reached_all_sessions {
+            self.early_index = self.early_keys.iter().position(|key| *key == envelope.winner_key);
             self.distribute_by_provenance(message, rank, Provenance::Missed, age, overtaken);
         }
     }
@@ -757,6 +765,7 @@ impl Broker {
         let topic = message.topic.as_str();
         let has_gap = self.has_gap;
         let audience = self.audience;
+        let early_index = self.early_index;
         let now = self.elapsed();
         // A missed message that was published as retained goes only to restored sessions here. The others get
         // the change as `Provenance::Mirrored`.
@@ -774,7 +783,9 @@ impl Broker {
             // A restored session gets the change when its envelope arrives, unless a gap may hide that
             // envelope.
             Provenance::Mirrored => has_gap || !session.is_restored,
-            Provenance::Missed if session.is_restored => true,
+            Provenance::Missed if session.is_restored => {
+                early_index.is_none_or(|at| at >= session.early_count)
+            }
             Provenance::Missed => {
                 is_missed_and_unretained && was_subscribed_then(session) && session.is_persistent()
             }
@@ -786,6 +797,9 @@ impl Broker {
             return self.distribute_to(is_for, message, None, self.log.source(index));
         };
         if provenance != Provenance::Missed {
+            return;
+        }
+        if !self.sessions.iter().any(|session| !session.is_free() && is_for(session)) {
             return;
         }
         // A restored session may not have the replacement yet. If its payload was freed to save memory, it is

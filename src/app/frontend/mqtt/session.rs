@@ -60,6 +60,8 @@ pub(super) struct Session {
     pub(super) queue: Queue,
     /// Whether the session was restored after a restart. It then gets what was published since the stop.
     pub(super) is_restored: bool,
+    /// How many of the broker's `early_keys` the session had got before it was restored.
+    pub(super) early_count: usize,
     /// When its client first subscribed, if that was since the node's start. This time includes suspensions
     /// of the machine.
     pub(super) first_subscribed_at: Option<Uptime>,

@@ -11,7 +11,8 @@
 //! reboot, queued messages age by the seconds since 1970.
 //!
 //! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
-//! of `session/deferred.rs`.
+//! of `session/deferred.rs`. Two more kinds are optional: `keys` with the broker's `early_keys`, and before a session
+//! `early` with how many of those it has got.
 
 use std::time::Duration;
 
@@ -46,6 +47,10 @@ impl Broker {
         // The header of this file explains what the fields of a placeholder hold.
         let placeholder = |user| Session { user, expiry: seconds, will_delay: boot, ..Session::default() };
         placeholder(String::new()).write(&mut out, self.now);
+        if !self.early_keys.is_empty() {
+            let keys = String::from_iter(self.early_keys.iter().map(|key| format!(" {key}")));
+            placeholder(format!("keys{keys}")).write(&mut out, self.now);
+        }
         let header_bytes = out.len();
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
@@ -53,6 +58,16 @@ impl Broker {
                 let deferred = self.sessions[slot].queue.deferred.to_string();
                 if !deferred.is_empty() {
                     placeholder(deferred).write(&mut out, self.now);
+                }
+                // Only a session that is not restored gets the early messages.
+                let Session { is_restored, early_count, ref queue, .. } = self.sessions[slot];
+                let count = if is_restored || !queue.replays.is_empty() {
+                    early_count
+                } else {
+                    self.early_keys.len()
+                };
+                if count > 0 {
+                    placeholder(format!("early {count}")).write(&mut out, self.now);
                 }
                 self.sessions[slot].write(&mut out, self.now);
             }
@@ -87,6 +102,7 @@ impl Broker {
         let mut age = Duration::ZERO;
         let mut time_off = Duration::ZERO;
         let mut deferred = Deferred::default();
+        let mut early_count = 0;
         while !from.0.is_empty() && self.sessions.len() < limits::MQTT_SESSIONS {
             let mut session = Session::read(from, age, self.now)?;
             if session.is_free() {
@@ -95,9 +111,16 @@ impl Broker {
                 let written_at = BootTime { boot: session.will_delay, seconds: session.expiry };
                 age = self.started_at.at(self.now).since(written_at);
                 time_off = self.time_off_since(written_at, wall_seconds);
-                deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?;
+                match session.user.split_once(' ') {
+                    Some(("keys", keys)) => {
+                        self.early_keys = Vec::from_iter(keys.split(' ').flat_map(str::parse::<u64>))
+                    }
+                    Some(("early", count)) => early_count = count.parse().unwrap_or(0),
+                    _ => deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?,
+                }
             } else {
                 session.queue.deferred = std::mem::take(&mut deferred);
+                session.early_count = std::mem::take(&mut early_count);
                 session.age_messages(time_off);
                 self.adopt(session);
             }

@@ -17,6 +17,9 @@ use crate::{
     engine::api::{Handle, Refusal, internal::Retained, walk::Walk},
 };
 
+/// Maximum length of [`Broker::early_keys`]. A clean stop writes them, at 21 bytes each.
+const MAX_EARLY_KEYS: usize = 1024;
+
 /// Reads the room's retained messages. It is a separate client of the node, so that its requests do not wait
 /// behind an envelope.
 pub(in crate::app::frontend::mqtt) struct Mirror {
@@ -80,8 +83,11 @@ impl Mirror {
         match answer.inspect_err(|_| self.walk = Walk::default())? {
             Retained::Values(messages, walk) => {
                 let is_first_pass = !self.is_loaded();
-                for (message, rank, age) in messages.iter() {
+                for (message, rank, age, early_key) in messages.iter() {
                     broker.update_retained(message, *rank, *age, is_first_pass);
+                    if let Some(key) = early_key {
+                        broker.on_early_value(*key);
+                    }
                 }
                 self.walk = *walk;
             }
@@ -96,6 +102,17 @@ impl Mirror {
 }
 
 impl Broker {
+    /// Notes a retained message that was fetched ahead of the past.
+    fn on_early_value(&mut self, key: u64) {
+        if self.early_keys.len() >= MAX_EARLY_KEYS {
+            self.early_keys.remove(0);
+            for session in &mut self.sessions {
+                session.early_count = session.early_count.saturating_sub(1);
+            }
+        }
+        self.early_keys.push(key);
+    }
+
     /// Sends the retained messages and deletions again to the sessions from before the start. Call it if this node has
     /// lost a part of its past, as by a restore: their clients may have got messages since that the sessions do not
     /// know of.

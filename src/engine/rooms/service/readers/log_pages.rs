@@ -102,6 +102,7 @@ fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeE
     let batch = presented_batch(room, entry, origin, shared)?;
     Some(WholeEnvelope {
         rank: batch.standing.rank,
+        winner_key: batch.winner_key(),
         position: Some(Step { position: entry.message_info().end, ..Step::default() }),
         offsets: entry.offsets(),
         age: shared.log.age_of(room, &batch, &shared.clocks),

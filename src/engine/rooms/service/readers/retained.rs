@@ -20,7 +20,7 @@ use crate::{
         limits::FEED_BYTES,
         rooms::{
             history::{
-                Entry, History,
+                Early, Entry, History,
                 limits::{QUERY_BYTES, QUERY_ENTRIES},
                 query::{Found, Query},
             },
@@ -147,9 +147,11 @@ async fn next_values(task: &Task, mut walk: Walk) -> Result<Retained, Refusal> {
             .with(move |room, rooms| {
                 let shared = &rooms.shared;
                 let mut messages = Vec::new();
-                let mut collect = |batch: Batch, _: &Entry| {
+                let mut collect = |batch: Batch, entry: &Entry| {
                     let age = shared.log.age_of(room, &batch, &shared.clocks);
-                    messages.extend(batch.message.map(|message| (*message, batch.standing.rank, age)));
+                    let early_key = (entry.early == Some(Early::AwaitsMessage)).then(|| batch.winner_key());
+                    messages
+                        .extend(batch.message.map(|message| (*message, batch.standing.rank, age, early_key)));
                     true
                 };
                 // The next request reads again what this one does not use, so ask for no more than one turn
