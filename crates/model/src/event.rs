@@ -5,12 +5,6 @@ mod outbox;
 mod route;
 mod transfer;
 
-pub use self::{
-    mail::{Direct, MailEvent, MailState},
-    outbox::{OutboxMessage, OutboxState},
-    route::Route,
-    transfer::{Pace, Transfer, TransferState},
-};
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
@@ -19,6 +13,12 @@ use warren_net::internal::nat::report::{NatSummary, Reachability};
 
 use crate::{Message, Nick, Room, cursor::Step, features::PRIVATE};
 
+pub use self::{
+    mail::{Direct, MailEvent, MailState},
+    outbox::{OutboxMessage, OutboxState},
+    route::Route,
+    transfer::{Pace, Transfer, TransferState},
+};
 /// An event of the node.
 #[derive(Clone, Debug)]
 pub enum Event {
@@ -114,8 +114,10 @@ pub struct WholeEnvelope {
     /// Of two retained messages with the same subject, the one with the higher rank wins. See
     /// [`Standing::rank`](warren_model::batch::Standing::rank).
     pub rank: u64,
+    /// See [`Batch::winner_key`](crate::batch::Batch::winner_key).
+    pub winner_key: u64,
     /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
-    /// `None` for a late message outside the cursor's skipped ranges, and for an entry of a log page.
+    /// `None` for a late message outside the cursor's skipped ranges. In a log page, it has only the position.
     pub position: Option<Step>,
     /// The message's offsets in the room's log. Empty if it is not in the log.
     pub offsets: Range<u64>,

@@ -12,12 +12,6 @@ mod record;
 
 use std::{collections::VecDeque, sync::Arc};
 
-pub(crate) use self::{
-    changes::MessageIndices,
-    choosing::SendContext,
-    deferred::{Deferred, LogPosition, SeriesPosition, Source},
-    record::{put, put_value},
-};
 use warren_engine::api::LargePayload;
 
 use crate::{
@@ -35,6 +29,12 @@ use crate::{
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
 
+pub(crate) use self::{
+    changes::MessageIndices,
+    choosing::SendContext,
+    deferred::{Deferred, Identity, LogPosition, SeriesPosition, Source},
+    record::{put, put_value},
+};
 /// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]
 pub(crate) struct Session {
@@ -62,6 +62,8 @@ pub(crate) struct Session {
     pub queue: Queue,
     /// Whether the session was restored after a restart. It then gets what was published since the stop.
     pub(crate) is_restored: bool,
+    /// How many of the broker's `early_keys` the session had got before it was restored.
+    pub(crate) early_count: usize,
     /// When its client first subscribed, if that was since the node's start. This time includes suspensions
     /// of the machine.
     pub(crate) first_subscribed_at: Option<Uptime>,
@@ -251,8 +253,8 @@ impl Session {
         let is_behind = queue.deferred.is_behind();
         let must_defer = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
         match source {
-            Source::Log { position, end } if must_defer => {
-                if !queue.deferred.add(position, end, options.qos) {
+            Source::Log { position, end, identity } if must_defer => {
+                if !queue.deferred.add(position, end, identity, options.qos) {
                     queue.dropped += 1;
                 }
                 return true;

@@ -55,7 +55,7 @@ pub use self::{
     error::RoomError,
     event_bus::{EventBus, EventReader},
     filter::SubjectFilter,
-    log_page::{LogPage, LogRequest},
+    log_page::{LogPage, LogRequest, Repairs},
     members::{Announced, Announcer, MemberChange, Members, Sign, answer_chance},
     noted_names::NameNotes,
     paging::{Earlier, Paging},

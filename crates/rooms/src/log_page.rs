@@ -21,4 +21,14 @@ pub struct LogPage {
     pub offsets: Range<u64>,
     /// Whether the history lacks some of these offsets.
     pub has_hole: bool,
+    pub repairs: Repairs,
+}
+
+/// The lost messages that have come back to a room's log.
+#[derive(Debug)]
+pub struct Repairs {
+    /// The offsets among which they lie. Messages of different authors may have changed places there.
+    pub offsets: Range<u64>,
+    /// How many had come back in this start of the node when the page was requested.
+    pub count: u32,
 }

@@ -4,14 +4,13 @@
 //! user input is parsed into such a request, so the node checks no permissions for them.
 
 use std::sync::Arc;
-use warren_rooms::RoomError;
 
 use async_channel::Receiver;
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use warren_history::Walk;
 use warren_model::{Room, event::Direct, grantee::Grantee, naming::Naming};
-use warren_rooms::{LogPage, LogRequest, Retained, Search, SendMode};
+use warren_rooms::{LogPage, LogRequest, Retained, RoomError, Search, SendMode};
 use warren_tunnels::{Calls, Duplex, Failure, OpenChannel, Reason, Service};
 
 use super::{

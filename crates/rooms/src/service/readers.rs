@@ -14,12 +14,6 @@ mod successors;
 
 use std::time::Instant;
 
-use self::{backlog::Backlog, pages::Page};
-pub(super) use self::{
-    held::{AwaitedNews, offer_held},
-    retained::with_envelopes,
-};
-use crate::{answer::RoomAnswer, error::RoomError};
 use warren_base::{flat::FlatMap, logs};
 use warren_history::{AFTER_ALL, Entry, Query, Walk, limits::HISTORY_FIRST};
 use warren_model::{
@@ -27,23 +21,32 @@ use warren_model::{
     batch::{Appended, Batch, Origin},
     cursor::{Position, author_of},
     event::Event,
-    leaf,
+    features, leaf,
 };
 
+use self::{backlog::Backlog, pages::Page};
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
+    recovered::report_if_withheld,
+    repair::resumed_reader_awaits_repair,
     room_log::Step,
     shared::Shared,
 };
 use crate::{
+    answer::RoomAnswer,
     delivery::{Cache, Delivery},
+    error::RoomError,
     feed::Feed,
     filter::SubjectFilter,
     limits,
     start_point::{Start, StartPoint},
 };
 
+pub(super) use self::{
+    held::{AwaitedNews, offer_held},
+    retained::with_envelopes,
+};
 /// The pages, backlogs and pauses of the readers that cannot simply get each new batch.
 #[derive(Default)]
 pub(super) struct Readers {
@@ -55,6 +58,8 @@ pub(super) struct Readers {
     paused_until: FlatMap<Room, Instant>,
     /// The listings of retained values that wait for the comparison of a room's values.
     listings: Vec<(Room, Step)>,
+    /// The MQTT server's request for a page, while it waits for the repair of a room from an offset on.
+    log_request: Option<(Room, u64, Step)>,
 }
 
 impl Rooms {
@@ -152,6 +157,7 @@ impl Readers {
             // A gap of 0 messages has an unknown size.
             report_gap(room, batch, 0, is_leaving, shared, cx);
         }
+        report_if_withheld(room, batch, shared);
         let now = shared.clocks.time();
         match &batch.message {
             Some(message) if batch.is_earlier() => self.backlog(room).push(message, now),
@@ -217,6 +223,13 @@ impl Readers {
         while let Some(index) = self.listings.iter().position(|(room, _)| !shared.awaits_values(room)) {
             let (_, listing) = self.listings.remove(index);
             shared.log.push_step(listing);
+        }
+        let is_due =
+            |(room, from, _): &mut (Room, u64, Step)| !resumed_reader_awaits_repair(room, *from, shared);
+        if features::MQTT.is_built
+            && let Some((.., retry)) = self.log_request.take_if(is_due)
+        {
+            shared.log.push_step(retry);
         }
         self.feed_readers(shared);
     }

@@ -1,20 +1,22 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
 //! The server requests a range of offsets, and gets one page at a time.
 //!
-//! A page has a hole if it covers offsets for which the history has no message.
+//! A page has a hole if it covers offsets for which the history has no message. So a page waits while lost
+//! messages may be back in a moment.
 
 use std::ops::Range;
 
 use warren_history::{Entry, Found, Query, Wanted};
 use warren_model::{
     Room,
+    cursor::Step,
     event::{Audience, WholeEnvelope},
 };
 
 use crate::{
     error::RoomError,
-    log_page::{LogPage, LogRequest},
-    service::{Rooms, presentation::presented_batch, shared::Shared},
+    log_page::{LogPage, LogRequest, Repairs},
+    service::{Rooms, presentation::presented_batch, repair::resumed_reader_awaits_repair, shared::Shared},
 };
 
 /// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes
@@ -29,24 +31,44 @@ impl Rooms {
         request: LogRequest,
         respond: impl FnOnce(Result<LogPage, RoomError>) + Send + 'static,
     ) {
-        let LogRequest { offsets, patterns } = request;
-        let wanted = patterns.map(|patterns| Wanted::Subjects { patterns, has_attachments: false });
+        self.query_log_page(room, request, respond);
+        self.route_answers();
+    }
+
+    fn query_log_page(
+        &mut self,
+        room: &Room,
+        request: LogRequest,
+        respond: impl FnOnce(Result<LogPage, RoomError>) + Send + 'static,
+    ) {
+        let wanted =
+            request.patterns.clone().map(|patterns| Wanted::Subjects { patterns, has_attachments: false });
         let shortcuts = self.shared.shortcuts(room, wanted);
+        let repair_count = self.shared.log.logged(room).map_or(0, |state| state.repair_count);
+        let from = request.offsets.start;
         self.shared.log.query_with(
             room,
-            Query::FromOffset(offsets.start),
+            Query::FromOffset(from),
             shortcuts,
-            Box::new(move |room, found, rooms| respond(Ok(page_of(room, offsets, &found, &rooms.shared)))),
+            Box::new(move |room, found, rooms| {
+                // The query itself may have met damage.
+                if !resumed_reader_awaits_repair(room, from, &rooms.shared) {
+                    return respond(Ok(page_of(room, request.offsets, &found, repair_count, &rooms.shared)));
+                }
+                let key = room.clone();
+                let retry = move |rooms: &mut Rooms| rooms.query_log_page(&key, request, respond);
+                rooms.readers.log_request = Some((room.clone(), from, Box::new(retry)));
+            }),
         );
-        self.route_answers();
     }
 }
 
 /// Builds a page from the entries that its query has found. The page covers at least one offset.
-fn page_of(room: &Room, wanted: Range<u64>, found: &Found, shared: &Shared) -> LogPage {
+fn page_of(room: &Room, wanted: Range<u64>, found: &Found, repair_count: u32, shared: &Shared) -> LogPage {
+    let repairs = Repairs { offsets: shared.log.reordered_offsets(room), count: repair_count };
     // Among repaired messages, the wanted ones may have moved to other offsets.
-    let has_hole = shared.log.reordered_offsets(room).contains(&wanted.start);
-    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole };
+    let has_hole = repairs.offsets.contains(&wanted.start);
+    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole, repairs };
     let mut has_more = found.continues_at.is_some();
     let mut bytes = 0;
     for entry in found.entries.iter().filter(|entry| entry.offsets().end > wanted.start) {
@@ -76,7 +98,8 @@ fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeE
     let batch = presented_batch(room, entry, origin, shared)?;
     Some(WholeEnvelope {
         rank: batch.standing.rank,
-        position: None,
+        winner_key: batch.winner_key(),
+        position: Some(Step { position: entry.message_info().end, ..Step::default() }),
         offsets: entry.offsets(),
         age: shared.log.age_of(room, &batch, &shared.clocks),
         is_earlier: batch.is_earlier(),

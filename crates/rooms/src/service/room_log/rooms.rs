@@ -32,9 +32,13 @@ pub struct LoggedRoom {
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
     pub(crate) has_caught_up: bool,
+    /// Whether this node has ever compared the room's retained values with a neighbour's, as far as it remembers.
+    pub(crate) has_fetched_values: bool,
     /// Whether this node is leaving, and so stops waiting for missing messages that it could fetch when it is
     /// back.
     pub(crate) is_leaving: bool,
+    /// How many lost messages have come back since the join.
+    pub(crate) repair_count: u32,
     /// Whether this node has stayed in the room, now or before it last left, as opposed to only visiting it.
     pub(super) has_stayed: bool,
     /// The retained values that this node wrote while it had no neighbour.
@@ -109,11 +113,13 @@ impl RoomLog {
         }
         let state = LoggedRoom {
             has_stayed,
+            has_fetched_values: order.ledger.undelivered.has_met_member,
             order,
             joined_at: now,
             wants_history: true,
             has_caught_up: false,
             is_leaving: false,
+            repair_count: 0,
             lone_values: Vec::new(),
             rewound_at: now,
             last_queued_at: now,
@@ -171,6 +177,12 @@ impl RoomLog {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
             state.rewound_at = clocks.now();
+        }
+    }
+
+    pub(crate) fn on_values_fetched(&mut self, room: &Room) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.has_fetched_values = true;
         }
     }
 
