@@ -5,7 +5,7 @@
 //! warren removed 1
 //! device PEER TIME            removed at this time, in milliseconds since 1970
 //! invitation NUMBER           made by this node's user since the latest removal
-//! restored new|waiting|TIME   see `Restore`
+//! restored STAGE              new, waiting, trusting or a TIME: see `Restore`
 //! excused PEER TIME           at a restored node, its removals from rosters up to this time do not shut it out
 //! ```
 
@@ -68,6 +68,8 @@ enum Restore {
     New,
     /// The node has yet to hear from the other members, so any removal that the backup did not know.
     Waiting,
+    /// Like `Waiting`, but no member is doubted any more.
+    Trusting,
     /// Those up to this time, at which the wait ended.
     Until(u64),
 }
@@ -108,6 +110,7 @@ impl RemovedDevices {
             "restored" => {
                 self.restore = Some(match rest {
                     "new" => Restore::New,
+                    "trusting" => Restore::Trusting,
                     _ => rest.parse().map_or(Restore::Waiting, Restore::Until),
                 });
                 Some(())
@@ -134,6 +137,7 @@ impl RemovedDevices {
             None => {}
             Some(Restore::New) => text += "restored new\n",
             Some(Restore::Waiting) => text += "restored waiting\n",
+            Some(Restore::Trusting) => text += "restored trusting\n",
             Some(Restore::Until(time_ms)) => text += &format!("restored {time_ms}\n"),
         }
         for (peer, time_ms) in self.excused.iter() {
@@ -205,7 +209,17 @@ impl RemovedDevices {
 
     /// Whether this node was restored, and has yet to hear from the other members of its rooms.
     pub(crate) fn is_waiting(&self) -> bool {
-        matches!(self.restore, Some(Restore::New | Restore::Waiting))
+        matches!(self.restore, Some(Restore::New | Restore::Waiting | Restore::Trusting))
+    }
+
+    /// Whether this node still waits, but doubts no member any more.
+    pub(crate) fn is_trusting(&self) -> bool {
+        self.restore == Some(Restore::Trusting)
+    }
+
+    /// Ends the doubts, but not the wait.
+    pub(crate) fn begin_trusting(&mut self) {
+        self.restore = Some(Restore::Trusting);
     }
 
     /// Ends the wait, so that removals from rosters after `time` shut nobody out.
@@ -230,7 +244,7 @@ impl RemovedDevices {
     pub(crate) fn has_forgotten(&self, peer: &PeerId, time: Timestamp) -> bool {
         let is_before_restore = match self.restore {
             None | Some(Restore::New) => false,
-            Some(Restore::Waiting) => true,
+            Some(Restore::Waiting | Restore::Trusting) => true,
             Some(Restore::Until(until_ms)) => time.ms() <= until_ms,
         };
         is_before_restore && !self.has(peer) && self.excused.get(peer) < Some(&time.ms())
@@ -306,6 +320,9 @@ mod tests {
         list = reloaded(&list);
         assert!(!list.note_backup(&[(other, at(20))]) && list.has_forgotten(&other, at(99)));
         assert!(list.add(let_in, 20) && list.let_in(&let_in));
+        list.begin_trusting();
+        list = reloaded(&list);
+        assert!(list.is_trusting() && list.has_forgotten(&other, at(99)));
         list.end_wait(at(30));
         list = reloaded(&list);
         for time in 0..40 {

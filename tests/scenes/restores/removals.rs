@@ -140,6 +140,34 @@ fn thorough_an_owner_gets_in_although_no_other_member_is_online() {
 
 #[test]
 #[ignore = "slow, so the gate runs it"]
+fn thorough_a_removed_device_that_has_outwaited_the_doubts_is_shut_out_when_a_member_arrives() {
+    for has_old_clock in [false, true] {
+        simulate(|world| {
+            let (pi, devices) = home(world);
+            let [laptop, desk] = &devices;
+            back_up(world, &pi);
+            let backup_time = world.true_time();
+            laptop.go_away(world);
+            world.run_for(seconds(900));
+            world.ok(pi.machine, json!({"cmd": "remove", "peerId": laptop.id(world)}));
+            world.run_for(seconds(5));
+            desk.go_away(world);
+            world.kill(pi.machine);
+            restore(world, &pi, true);
+            if has_old_clock {
+                world.set_wall_clock(pi.machine, backup_time);
+            }
+            pi.start(world);
+            reunite(world, &laptop.member, &pi);
+            world.run_for(seconds(305));
+            assert!(laptop.gets_in(world));
+            assert_eq!(who_gets_in(world, &pi, &devices), [false, true], "old clock: {has_old_clock}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow, so the gate runs it"]
 fn thorough_a_removal_from_a_room_before_the_backup_or_after_the_restore_ends_no_permission() {
     simulate(|world| {
         let (pi, devices) = home(world);

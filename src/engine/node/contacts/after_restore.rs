@@ -6,6 +6,10 @@
 //! The removed device itself may connect first, and show the roster of the backup. So a member is *doubted*, and has no
 //! permissions, until each of its rooms has had an *informant*: another member that is online with this node's key.
 //! A removal changes the key, so an informant knows of none that this node has not learnt.
+//!
+//! The doubts have to end even without an informant. A removed device whose fellow members are away presents the same
+//! key, to the same state, as the owner's last device does, so every rule that admits one admits the other. The wait
+//! goes on, because this node's clock cannot tell which removals have preceded the restore.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +18,16 @@ use libp2p::PeerId;
 use super::{Contacts, Context};
 use crate::base::{features, flat::FlatSet, logs, model::Room};
 
-/// How long a restored node waits for informants, from the first connection of a doubted member on. That is enough to
-/// find those that are online, also in the mainline DHT. Then the doubts end, since a doubted device may be the owner's
+/// How long a restored node doubts members, from the first connection of a doubted one on. That is enough to
+/// find the informants that are online, also in the mainline DHT. Then the doubts end, since a doubted device may be the owner's
 /// only way in.
 const INFORMANT_PATIENCE: Duration = Duration::from_mins(5);
 
 /// Interval at which the node looks for informants during that time.
 const INFORMANT_TICK: Duration = Duration::from_millis(100);
+
+/// Interval at which the node looks for informants afterwards, which may be for ever.
+const LATE_INFORMANT_TICK: Duration = Duration::from_secs(10);
 
 /// A restored node's wait for informants.
 #[derive(Default)]
@@ -101,10 +108,16 @@ impl Contacts {
         }
         // A start without a private room learns nothing, so the wait goes on at the next one.
         let has_all_informants = doubted.is_empty() && !rooms.is_empty();
-        if has_all_informants || self.wait.deadline.is_some_and(|deadline| deadline <= now) {
+        if self.wait.deadline.take_if(|deadline| *deadline <= now).is_some() {
+            self.shut_out.list.begin_trusting();
+            self.shut_out.save();
+        }
+        if has_all_informants {
             self.shut_out.list.end_wait(cx.rooms.latest_time());
             self.shut_out.save();
             self.wait = Wait::default();
+        } else if self.removed().is_trusting() {
+            self.wait.next_review = Some(now + LATE_INFORMANT_TICK);
             doubted.clear();
         } else if self.wait.deadline.is_some() {
             self.wait.next_review = Some(now + INFORMANT_TICK);
