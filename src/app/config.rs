@@ -40,7 +40,8 @@ use warren_gossip::internal::{
     limits::{MESH, MESH_DEGREES},
 };
 use warren_model::{
-    DEFAULT_ROOM, DiskKeep, Invitation, Keep, OfflineAfter, features, limits::TEXT_BYTES, profile, spelling,
+    DEFAULT_ROOM, DiskKeep, Invitation, Keep, OfflineAfter, error_stream::print_error, features,
+    limits::TEXT_BYTES, profile, spelling,
 };
 use warren_net::internal::{
     discovery::dht_query::DhtNetwork, limits::ADDRESSES, nat::limits::STUN_SERVER_NAMES, scope::Prefix,
@@ -53,7 +54,6 @@ use crate::app::{
     cli::{self, NodeOptions},
     config::mainline::mainline_config,
     limits,
-    standard_streams::print_error,
 };
 
 /// `--stun-server public`: the servers of Google and Twilio.

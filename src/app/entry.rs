@@ -11,7 +11,7 @@ use std::{
 use argh::CommandInfoWithArgs;
 
 pub use crate::app::frontend::{
-    jobs::{GUARD_ARGUMENT, GuardCalls, INIT_ARGUMENT, InitCalls, run_guard, run_init},
+    jobs::{GUARD_ARGUMENT, GuardCalls, run_guard},
     local_time::set_offset,
 };
 use warren_base::{accounts, memory};
@@ -20,8 +20,9 @@ pub use warren_model::{
     features::{EDITOR, EXEC, PAIRING, PRIVATE},
     redaction::hide_keys,
 };
+pub use warren_runner::{INIT_ARGUMENT, InitCalls, run_init};
 
-use warren_engine::error_stream::flush_errors;
+use warren_model::error_stream::{flush_errors, print_error};
 
 use crate::app::{
     cli::{
@@ -34,7 +35,7 @@ use crate::app::{
         jobs::{self, runners},
     },
     program::{self, Fault, clients},
-    standard_streams::{print, print_error},
+    standard_streams::print,
 };
 
 /// Operations that need unsafe code, and are therefore supplied by the binary. See [`main`].

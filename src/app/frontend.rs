@@ -25,7 +25,6 @@ mod mainline;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
 mod notes;
-mod passing;
 mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]
@@ -34,7 +33,6 @@ mod requests;
 pub(crate) mod stdio;
 pub(crate) mod terminal;
 mod text;
-mod users;
 #[cfg(feature = "web")]
 pub(crate) mod web;
 

@@ -14,7 +14,6 @@ pub(crate) mod pairing;
 mod shared;
 mod supervisor;
 
-use crate::app::frontend::mqtt::{MqttServer, SessionFile};
 use std::{
     io::{self, IsTerminal},
     net::SocketAddr,
@@ -30,7 +29,6 @@ use warren_base::{
 };
 use warren_engine::{
     api::{Command, Handle},
-    error_stream::detach_errors,
     limits::{GOODBYE, KEY_LOCK_OF_CLIENT},
     logs::{self, LogConfig},
     node::{Node, StartFault},
@@ -39,6 +37,7 @@ use warren_engine::{
 };
 use warren_model::{
     Invitation,
+    error_stream::{detach_errors, print_error},
     features::{self, Feature},
     identity::{self, IdentityError},
     spelling,
@@ -63,13 +62,14 @@ use crate::{
             ctl, fleet, jobs, json,
             json_lines::{self, Carrier},
             metrics::MetricsServer,
+            mqtt::{MqttServer, SessionFile},
             stdio::{self, Lines, Output},
             terminal::{self, Pipe},
             web::WebServer,
         },
         nat_report,
         signals::Signals,
-        standard_streams::{print, print_error, waiting},
+        standard_streams::{print, waiting},
     },
     embed::Host,
 };

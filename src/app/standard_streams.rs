@@ -8,9 +8,8 @@ use std::{
     thread,
 };
 
-use warren_base::{files::os_text, on_thread, spelling::unprintable};
-use warren_engine::error_stream::write_error;
-use warren_model::{features, redaction::hide_secrets};
+use warren_base::on_thread;
+use warren_model::{error_stream::print_error, features};
 
 use crate::app::limits::SILENT_WAIT;
 
@@ -33,21 +32,6 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
 pub(crate) fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
     let mut output = io::stdout().lock();
     output.write_all(bytes.as_ref()).and_then(|()| output.flush())
-}
-
-/// Prints one line to standard error. The message may quote any input, so characters that would start a new line or
-/// control the terminal are escaped, and secrets are hidden.
-pub(crate) fn print_error(message: &str) {
-    let mut line = String::from("warren: ");
-    for c in hide_secrets(&os_text::shown(message)).chars() {
-        if unprintable(c) {
-            line.extend(c.escape_default());
-        } else {
-            line.push(c);
-        }
-    }
-    line.push('\n');
-    write_error(line);
 }
 
 /// A guard that a command holds while it waits. Dropping it cancels the message of [`waiting`].

@@ -10,8 +10,10 @@ use std::{
 use crate::tidy::{blank, end_of_word, read};
 
 /// The folders of `crates/`, from the bottom. A crate may depend only on those before it.
-const CRATES: [&str; 11] =
-    ["base", "gossip", "net", "model", "history", "private", "peers", "tunnels", "rooms", "engine", "mqtt"];
+const CRATES: [&str; 12] = [
+    "base", "gossip", "net", "model", "history", "private", "peers", "tunnels", "runner", "rooms", "engine",
+    "mqtt",
+];
 
 /// The parts of the engine that may see the whole `Config`. Subsystems get their own settings.
 const CONFIGURED: [&str; 3] = ["node", "settings", "state_dir"];
@@ -105,7 +107,7 @@ fn crates_depend_only_on_lower_ones() {
             // Other projects use these alone.
             "gossip" | "net" => &CRATES[..1],
             // These know neither the history nor each other.
-            "private" | "peers" | "tunnels" => &CRATES[..4],
+            "private" | "peers" | "tunnels" | "runner" => &CRATES[..4],
             _ => &CRATES[..at],
         };
         let dependencies = dependencies_of(&format!("crates/{name}"));

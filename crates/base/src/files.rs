@@ -5,6 +5,7 @@ pub mod durable;
 pub mod mounts;
 pub mod os_text;
 pub mod owner;
+pub mod space;
 
 use std::{
     env, fs,

@@ -18,7 +18,6 @@ mod boards;
 mod contacts;
 pub mod direct;
 mod directory;
-pub mod error_stream;
 pub mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

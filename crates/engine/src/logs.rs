@@ -20,9 +20,7 @@ pub use warren_base::calendar::date;
 pub use warren_base::logs::*;
 
 use warren_base::spelling::unprintable;
-use warren_model::redaction::hide_secrets;
-
-use crate::error_stream;
+use warren_model::{error_stream, redaction::hide_secrets};
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

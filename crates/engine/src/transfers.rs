@@ -29,5 +29,4 @@ mod unpacker;
 mod wire;
 mod worker;
 
-pub use self::part::check_space;
 pub(crate) use self::service::{Event, Transfers};

@@ -18,6 +18,7 @@ pub mod cursor;
 pub mod dating;
 pub mod derivation;
 pub mod envelope;
+pub mod error_stream;
 pub mod event;
 pub mod features;
 pub mod file_name;

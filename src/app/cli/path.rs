@@ -1,8 +1,7 @@
 //! Expands `~` in the paths that options and operands name.
 
 use warren_base::files::{expanded, os_text};
-
-use crate::app::standard_streams::print_error;
+use warren_model::error_stream::print_error;
 
 /// Expands a leading `~` to the home directory.
 ///

@@ -15,13 +15,12 @@ use warren_engine::{
     backup::OptionFiles,
     settings::{ConfigError, rooms::named_rooms},
 };
-use warren_model::{Room, features, limits::ROOM_NAME_BYTES};
+use warren_model::{Room, error_stream::print_error, features, limits::ROOM_NAME_BYTES};
 
 use super::check;
 use crate::app::{
     cli::{Line, Mode, NodeOptions, Values},
     limits,
-    standard_streams::print_error,
 };
 
 /// The environment file of this process's service, if it was blank at the start. The service manager reads that file

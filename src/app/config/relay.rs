@@ -6,12 +6,12 @@ use std::time::Duration;
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use warren_base::memory::machine::Machine;
 use warren_engine::settings::{Config, ConfigError, addresses};
-use warren_model::{features, spelling};
+use warren_model::{error_stream::print_error, features, spelling};
 use warren_net::internal::relay::{RelayLimits, limits};
 use warren_tunnels::ports;
 
 use super::{check_node, number};
-use crate::app::{cli, standard_streams::print_error};
+use crate::app::cli;
 
 /// The default port of `warren relay`, which most libp2p programs use too.
 pub(crate) const RELAY_PORT: u16 = spelling::PEER_PORT;

@@ -74,9 +74,10 @@ use libp2p::Multiaddr;
 use tinyjson::JsonValue;
 use warren_engine::settings::AddressError;
 use warren_model::{
-    InvitationError, NameError, PeerNameError, Role, Room, features, invitation::terms::Terms,
-    roster_name::RosterName, spelling,
+    InvitationError, NameError, PeerNameError, Role, Room, error_stream::print_error, features,
+    invitation::terms::Terms, roster_name::RosterName, spelling,
 };
+use warren_runner::User;
 
 use self::{
     client::{ControlClient, ReceivedLine},
@@ -90,12 +91,8 @@ use super::{
     mainline::{LOCAL_ONLY, TO_INVITE},
     qr,
     text::one_line,
-    users::User,
 };
-use crate::app::{
-    cli::Invite,
-    standard_streams::{print_error, write},
-};
+use crate::app::{cli::Invite, standard_streams::write};
 
 /// An error with which a client subcommand exits.
 #[derive(Debug, thiserror::Error)]

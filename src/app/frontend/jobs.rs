@@ -23,21 +23,15 @@
 //! - `dispatch`: queues the calls at a device, for its runner or for `warren serve`.
 //! - `runners`: starts or attaches a board's runner.
 //! - `port_guard`: tells the node's ports which jobs they have to expect.
-//! - `runner`: caches the files, starts and kills the processes, and returns the results.
-//! - `wire`: the protocol between the two.
-//! - `places`: where a job sees the caller's files.
-//! - `executable`: the architecture, the loader and the libraries of a program.
+//! - `running`: the command `warren runner`. The runner itself and its protocol are in `warren-runner`.
 
 mod caller;
 pub(super) mod dispatch;
-mod executable;
 mod hold;
-mod places;
 mod port_guard;
-mod runner;
 pub(crate) mod runners;
+mod running;
 pub(super) mod search;
-mod wire;
 
 use std::{
     env,
@@ -45,11 +39,8 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-pub(crate) use self::{caller::run_program, hold::hold_board, runner::run_jobs};
-pub use self::{
-    hold::{GUARD_ARGUMENT, GuardCalls, run_guard},
-    runner::{INIT_ARGUMENT, InitCalls, run_init},
-};
+pub use self::hold::{GUARD_ARGUMENT, GuardCalls, run_guard};
+pub(crate) use self::{caller::run_program, hold::hold_board, running::run_jobs};
 
 static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 

@@ -16,7 +16,7 @@ use warren_engine::settings::{
     name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
     service::control_dirs,
 };
-use warren_model::identity;
+use warren_model::{error_stream::print_error, identity};
 
 use super::Fault;
 use crate::app::{
@@ -26,7 +26,7 @@ use crate::app::{
         ctl::sockets::other_node::{self, OtherNode},
         terminal::{self, Attached},
     },
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// The options that still have an effect when attaching: they locate the node, or name rooms to join.

@@ -10,7 +10,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::app::frontend::mqtt::SessionFile;
 use rustix::fs::{Advice, Mode};
 use warren_base::{
     files::{durable, os_text},
@@ -24,7 +23,7 @@ use warren_engine::{
     node::{Remembered, paired_rooms},
     settings::{self, ConfigError, Kept, name_notes::SERVICE_STATE_DIRS, path},
 };
-use warren_model::{features, identity};
+use warren_model::{error_stream::print_error, features, identity};
 use warren_tunnels::ForwardRule;
 
 use super::Fault;
@@ -34,8 +33,9 @@ use crate::app::{
     frontend::{
         backup::{SECRET, json, text},
         ctl,
+        mqtt::SessionFile,
     },
-    standard_streams::{print, print_error},
+    standard_streams::print,
 };
 
 /// Implements `warren backup`.

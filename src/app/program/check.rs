@@ -26,12 +26,14 @@ use warren_engine::{
 };
 use warren_history::check_keep;
 use warren_model::{
-    Timestamp, features,
+    Timestamp,
+    error_stream::print_error,
+    features,
     identity::{self, IdentityError},
 };
 
 use super::Fault;
-use crate::app::{config::reload::ReadOptions, standard_streams::print_error};
+use crate::app::config::reload::ReadOptions;
 
 /// How messages refer to a directory for received files.
 const INBOX: &str = "the directory for received files";

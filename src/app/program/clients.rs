@@ -17,12 +17,12 @@ pub(crate) use super::shared::SPAWN;
 use warren_base::{limits::CONTROL_LOCK, mutex::Mutex, on_thread};
 use warren_engine::{
     api::Handle,
-    error_stream::detach_errors,
     limits, logs,
     settings::{Config, IdentitySource, user_file},
     state_dir::{self, NoKey},
 };
 use warren_model::{
+    error_stream::{detach_errors, print_error},
     features::{self, Feature},
     identity,
 };
@@ -45,7 +45,7 @@ use crate::{
             jobs,
         },
         signals::Signals,
-        standard_streams::{print, print_error},
+        standard_streams::print,
     },
     embed::Host,
 };

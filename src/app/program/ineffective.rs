@@ -2,8 +2,9 @@
 
 use warren_base::spelling;
 use warren_engine::settings::{Config, ConfigError};
+use warren_model::error_stream::print_error;
 
-use crate::app::{config::reload::ReadOptions, standard_streams::print_error};
+use crate::app::config::reload::ReadOptions;
 
 /// Checks the configuration of a node that is about to start, or of `--check`.
 pub(super) fn check(config: &Config) -> Result<(), ConfigError> {

@@ -15,13 +15,10 @@ use std::{
 
 use socket2::{Domain, SockAddr, Socket, Type};
 use warren_base::{delay::Delay, faults::FaultList, logs, on_thread};
-use warren_engine::{
-    api::{Command, Handle},
-    error_stream::flush_errors,
-};
+use warren_engine::api::{Command, Handle};
+use warren_model::error_stream::{flush_errors, print_error};
 
 use super::Fault;
-use crate::app::standard_streams::print_error;
 
 /// How long a node may take to exit after a signal. Even with the time for a last error message, this is
 /// within the 10 s that `docker stop` allows.

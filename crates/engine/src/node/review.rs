@@ -8,11 +8,11 @@ use warren_base::{
     faults::{FaultList, Kind, faults},
     memory::{self, Pressure},
 };
-use warren_model::features;
+use warren_model::{error_stream, features};
 use warren_net::internal::named_hosts::{HostState, NamedHost};
 
 use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay};
-use crate::{api::advice::remedy, error_stream};
+use crate::api::advice::remedy;
 
 /// Minimum interval between two reviews, unless a client asks for the faults or a room changes. Usually no
 /// timer is set for it, so that an idle node stays asleep.

@@ -14,6 +14,7 @@ use std::{
 
 use rustix::{fs::MemfdFlags, io::Errno};
 use sha2::{Digest, Sha256};
+use warren_base::files::space::check_space;
 
 use super::{part, record::Record, wire};
 use crate::files::{
@@ -49,7 +50,7 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
             files::make_private_dir(durable::dir_of(&path))?;
             let file = part::create(&path)?;
             file.set_len(0)?;
-            let summary = write(record, &file, &|_| part::check_space(&file, 0))?;
+            let summary = write(record, &file, &|_| check_space(&file, 0))?;
             // Sync the file and its directory.
             durable::settle(&file, &path).map(|()| summary)
         };

@@ -23,7 +23,7 @@ use rustix::{
     fs::{CWD, Mode, OFlags, RenameFlags},
     io::Errno,
 };
-use warren_base::{hash::sha256, memory, store};
+use warren_base::{files::space::check_space, hash::sha256, memory, store};
 use warren_model::{event::TransferState, file_name};
 
 use super::{
@@ -43,10 +43,6 @@ use crate::{
     limits::FILE_NAME_TRIES,
 };
 
-/// Number of inodes that a transfer leaves free, or a tenth of all inodes if that is less. It is more than
-/// one piece of a folder can use.
-const FILE_SPARE_INODES: u64 = 20_000;
-
 /// Number of bytes between two syncs.
 const SYNC_BYTES: u64 = PIECES_PER_SYNC * PIECE;
 
@@ -57,9 +53,6 @@ const CHECKPOINT_MAGIC: &[u8] = b"warren folder 2\n";
 /// or verified again when a transfer resumes.
 const PIECES_PER_SYNC: u64 = 32;
 
-/// A transfer leaves this many bytes free, or a tenth of the file system if that is less. A router with full
-/// flash cannot save its settings.
-const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;
 /// The first line of a checkpoint of version 1, which is still read.
 const CHECKPOINT_MAGIC_V1: &[u8] = b"warren folder 1\n";
 
@@ -364,15 +357,4 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
         .custom_flags(flags)
         .open(path)
         .inspect(|_| files::owner::inherit(path))
-}
-
-/// Fails unless the file system of `file` has space for `bytes` more, and some space and inodes to spare.
-pub fn check_space(file: &File, bytes: u64) -> io::Result<()> {
-    let system = rustix::fs::fstatvfs(file)?;
-    let [total_bytes, free] =
-        [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
-    // Some file systems report no size.
-    let fits = total_bytes == 0 || free.saturating_sub(FILE_SPARE_BYTES.min(total_bytes / 10)) >= bytes;
-    let has_inodes = system.f_ffree >= FILE_SPARE_INODES.min(system.f_files / 10);
-    if fits && has_inodes { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }

@@ -21,6 +21,7 @@ use rustix::io::Errno;
 use smol::future;
 use warren_base::{
     faults::{self, faults},
+    files::space::check_space,
     hash::sha256,
     store::Watch,
     timeout::timeout,
@@ -174,7 +175,7 @@ impl Worker {
             }
             let file = part::create(&source)?;
             let transfer = &mut record.transfer;
-            part::check_space(&file, transfer.size - transfer.offset)?;
+            check_space(&file, transfer.size - transfer.offset)?;
             file.write_all_at(bytes, transfer.offset)?;
             transfer.offset += bytes.len() as u64;
             if has_more || transfer.offset < transfer.size {

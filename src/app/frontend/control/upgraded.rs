@@ -21,6 +21,7 @@ use warren_model::{
     naming::Naming,
 };
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::passing;
 use warren_tunnels::{
     Audience, LanService, OpenChannel, Service, TunnelError,
     ports::{self, Listener},
@@ -29,7 +30,6 @@ use warren_tunnels::{
 
 use crate::app::frontend::{
     json::{self, Upgrade, UpgradeLine},
-    passing,
     requests::{self, Requests},
 };
 

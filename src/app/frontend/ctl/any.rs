@@ -14,12 +14,10 @@ use std::{
 use tinyjson::JsonValue;
 use warren_engine::settings::jobs::has_passed;
 use warren_model::{PeerName, Room, profile};
+use warren_runner::passing;
 
 use super::{CtlError, client::ControlClient, connect};
-use crate::app::frontend::{
-    json::{Object, Reading, value::string},
-    passing,
-};
+use crate::app::frontend::json::{Object, Reading, value::string};
 
 /// Describes the devices that may serve a call.
 #[derive(Clone)]

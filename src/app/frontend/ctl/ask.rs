@@ -8,7 +8,7 @@ use std::{
 
 use tinyjson::JsonValue;
 use warren_engine::requests::{LONGEST_WAIT, REQUEST_BYTES, check_length};
-use warren_model::{PeerName, features};
+use warren_model::{PeerName, error_stream::print_error, features};
 use warren_tunnels::Service;
 
 use super::{
@@ -31,7 +31,7 @@ use crate::app::{
         json::{self, Object, Reading, Upgrade, value::string},
         text::printable,
     },
-    standard_streams::{print_error, waiting, write},
+    standard_streams::{waiting, write},
 };
 
 /// How long after the request's timeout the node has to report that. Afterwards, the node counts as hanging.

@@ -28,10 +28,12 @@ pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
 use warren_base::limits::CONTROL_LOCK;
 use warren_model::{
     PeerName, Room,
+    error_stream::print_error,
     limits::{MEMBERS, ROOMS},
     release::Release,
     spelling,
 };
+use warren_runner::passing;
 use warren_tunnels::{Service, limits::TUNNEL_READ_BYTES};
 
 use super::{CtlError, RefusedCommand, limits, version};
@@ -39,10 +41,9 @@ use crate::app::{
     frontend::{
         json::{self, Object, Reading, Upgrade},
         limits::CONTROL_PAUSE,
-        passing,
     },
     signals::Signals,
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// Maximum length of a line from the node: enough for all rooms with all members, at 300 bytes per member.

@@ -30,11 +30,11 @@ use warren_engine::settings::home_state_dir;
 use warren_model::{
     Room,
     cursor::saved::{RETAINED_CHARS, ReadValue, SavedCursor},
+    error_stream::print_error,
     limits::{CURSOR_CHARS, CURSOR_WORD_CHARS},
 };
 
 use super::CtlError;
-use crate::app::standard_streams::print_error;
 
 /// Bytes of appended lines at which a cursor file is compacted. That waits for the disk, so it happens only about every 5,000
 /// lines.

@@ -19,7 +19,7 @@ use warren_base::{
     files::{self, durable, os_text},
 };
 use warren_engine::{PAYLOAD_PATIENCE_MOST, api::limits::HISTORY_SHOWN_MOST};
-use warren_model::{Room, file_name};
+use warren_model::{Room, error_stream::print_error, file_name};
 
 use super::{
     CtlError,
@@ -33,7 +33,7 @@ use crate::app::{
         json::{Object, Reading, value::field},
         text::one_line,
     },
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 const MESSAGES: &str = "messages.jsonl";

@@ -16,7 +16,7 @@ use warren_base::{
     timeout::timeout,
 };
 use warren_engine::api::Command;
-use warren_model::features;
+use warren_model::{error_stream::print_error, features};
 use warren_tunnels::{Service, limits::FLEET_NODES};
 
 use super::{
@@ -35,7 +35,7 @@ use crate::app::{
         json::{self, Object, Reading},
         text,
     },
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// Default time that `warren ctl --all` waits for the nodes of a fleet. A dial through a relay takes ten

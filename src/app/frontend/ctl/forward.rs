@@ -22,7 +22,7 @@ use rustix::{
 use socket2::Socket;
 use warren_base::{on_thread, timeout::timeout};
 use warren_engine::limits::GOODBYE;
-use warren_model::PeerName;
+use warren_model::{PeerName, error_stream::print_error};
 use warren_tunnels::{
     Audience, ForwardEnds, host_name,
     limits::{TUNNEL_PATIENCE, TUNNEL_READ_BYTES},
@@ -43,7 +43,7 @@ use crate::app::{
         json::{Object, Reading, Upgrade},
         stdio,
     },
-    standard_streams::{print_error, write},
+    standard_streams::write,
 };
 
 /// For how long a proxy does not repeat an error. A browser makes several attempts for one page.

@@ -11,8 +11,12 @@ use std::{
 };
 
 use warren_base::faults::Kind;
-use warren_engine::{api::Command, error_stream::write_error};
-use warren_model::{PeerName, Room, features};
+use warren_engine::api::Command;
+use warren_model::{
+    PeerName, Room,
+    error_stream::{print_error, write_error},
+    features,
+};
 
 use super::{
     CtlError, RefusedCommand,
@@ -33,7 +37,7 @@ use crate::app::{
         json::{self, Object, Reading},
         mainline::TO_JOIN,
     },
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 leaves with the longest

@@ -2,7 +2,7 @@
 
 use libp2p::Multiaddr;
 use warren_base::files::durable;
-use warren_model::Role;
+use warren_model::{Role, error_stream::print_error};
 use warren_net::internal::scope;
 
 use super::{CtlError, connect, invitation, print};
@@ -12,7 +12,6 @@ use crate::app::{
         json::{Object, Reading},
         peer_page::PeerPage,
     },
-    standard_streams::print_error,
 };
 
 /// The warning for a page whose addresses are not reachable from other networks.

@@ -15,7 +15,7 @@ use std::{
 use tinyjson::JsonValue;
 use warren_base::files::os_text;
 use warren_engine::api::bootstrap_option;
-use warren_model::features;
+use warren_model::{error_stream::print_error, features};
 
 use super::{
     CtlError, address,
@@ -32,7 +32,6 @@ use crate::app::{
         text::one_line,
     },
     limits::SILENT_WAIT,
-    standard_streams::print_error,
 };
 
 /// Pairs the running local node. Returns `false` if the arguments are valid but no node is running.

@@ -7,6 +7,7 @@ use std::{thread, time::Duration};
 
 use tinyjson::JsonValue;
 use warren_engine::api::WhyRelayed;
+use warren_model::error_stream::print_error;
 use warren_peers::limits::PUNCHING_TIME;
 
 use super::{
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::app::{
     frontend::{commands::AnswerContext, display, json::Reading, text::one_line},
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// Pause between two pings, as in ping(8).

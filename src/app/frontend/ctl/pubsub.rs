@@ -19,7 +19,9 @@ use tinyjson::JsonValue;
 use warren_base::{limits::LINES_READ_BYTES, text_input};
 use warren_engine::{PAYLOAD_PATIENCE_MOST, api::Refusal, limits::LARGE_BYTES};
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
-use warren_model::{Content, Data, Invitation, Room, Subject, limits, scan, series, spelling};
+use warren_model::{
+    Content, Data, Invitation, Room, Subject, error_stream::print_error, limits, scan, series, spelling,
+};
 use warren_rooms::limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST};
 
 use super::{
@@ -37,7 +39,7 @@ use crate::{
             json::{self, Object, Reading},
             text::one_line,
         },
-        standard_streams::{print_error, waiting, write},
+        standard_streams::{waiting, write},
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
 };

@@ -8,7 +8,9 @@ use std::{
 
 use warren_base::text_input;
 use warren_model::{
-    PeerName, features,
+    PeerName,
+    error_stream::print_error,
+    features,
     recovery_code::{RecoveryCode, RecoveryCodeError},
 };
 
@@ -19,14 +21,11 @@ use super::{
     limits, print,
     pubsub::seconds,
 };
-use crate::app::{
-    frontend::{
-        commands::{AnswerContext, roster},
-        json::{Object, Reading},
-        limits::LINE_BYTES,
-        mainline,
-    },
-    standard_streams::print_error,
+use crate::app::frontend::{
+    commands::{AnswerContext, roster},
+    json::{Object, Reading},
+    limits::LINE_BYTES,
+    mainline,
 };
 
 /// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from

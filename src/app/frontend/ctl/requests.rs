@@ -28,8 +28,9 @@ use rustix::{
 use smol::future::{block_on, or};
 use warren_base::on_thread;
 use warren_engine::requests;
-use warren_model::grantee::Grantee;
+use warren_model::{error_stream::print_error, grantee::Grantee};
 use warren_rooms::limits::DELIVERY_LOOK;
+use warren_runner::passing;
 use warren_tunnels::{Service, limits::TUNNEL_CHANNELS};
 
 use super::{
@@ -42,12 +43,10 @@ use crate::app::{
     cli::Serve,
     frontend::{
         json::{Reading, Upgrade, value::string},
-        passing,
         text::printable,
     },
     signals::Signals,
     spawn::Spawn,
-    standard_streams::print_error,
 };
 
 /// Default number of processes that `warren serve` runs at once. Each needs memory for up to a request and a

@@ -1,6 +1,6 @@
 //! Implements `warren send`, which gives the node one chat message at a time, and waits for no receiver.
 
-use warren_model::Room;
+use warren_model::{Room, error_stream::print_error};
 
 use super::{
     CtlError,
@@ -11,10 +11,7 @@ use super::{
     outcome::{self, Outcome, Unstored},
     print_json, unless_closed,
 };
-use crate::app::{
-    frontend::{commands::AnswerContext, json::Object},
-    standard_streams::print_error,
-};
+use crate::app::frontend::{commands::AnswerContext, json::Object};
 
 /// Sends the given words, or else each non-empty line of standard input.
 pub(super) fn run(job: &Job<'_>) -> Result<(), CtlError> {

@@ -24,7 +24,7 @@ use warren_engine::settings::{
     name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
     user_file_path,
 };
-use warren_model::features;
+use warren_model::{error_stream::print_error, features};
 
 use self::user_unit::{PACKAGED_PROGRAM, UserUnit};
 use super::{
@@ -34,7 +34,6 @@ use super::{
         user_dirs::{UserDirs, Variables, read},
     },
 };
-use crate::app::standard_streams::print_error;
 
 /// The init script of OpenWrt's package.
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";

@@ -8,7 +8,7 @@ use std::{
 };
 
 use libp2p::PeerId;
-use warren_engine::error_stream::write_error;
+use warren_model::error_stream::write_error;
 
 use super::{
     CtlError,

@@ -11,6 +11,7 @@ use warren_base::base64;
 use warren_model::{
     Pattern, Room, Subject,
     cursor::saved::{ReadValue, ReadValues, SavedCursor},
+    error_stream::print_error,
     spelling,
 };
 use warren_rooms::Start;
@@ -32,7 +33,7 @@ use crate::app::{
         text::one_line,
     },
     signals::{Signals, is_ignored},
-    standard_streams::{Waiting, print_error, waiting, write},
+    standard_streams::{Waiting, waiting, write},
 };
 
 /// Number of bytes that a pipe accepts without blocking once poll(2) reports it writable (`PIPE_BUF`).

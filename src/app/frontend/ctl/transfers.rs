@@ -30,7 +30,7 @@ use warren_engine::{
     },
     transfers::limits::{TRANSFER_REPORT, TRANSFER_STALL, TRANSFERS_PER_PEER},
 };
-use warren_model::{PeerName, limits::FILE_NAME_BYTES};
+use warren_model::{PeerName, error_stream::print_error, limits::FILE_NAME_BYTES};
 
 use super::{
     CtlError,
@@ -39,14 +39,11 @@ use super::{
     job::Job,
     print_progress,
 };
-use crate::app::{
-    frontend::{
-        display::{self, count, transfer_state},
-        json::{self, Object, Reading},
-        limits::LINE_BYTES,
-        text,
-    },
-    standard_streams::print_error,
+use crate::app::frontend::{
+    display::{self, count, transfer_state},
+    json::{self, Object, Reading},
+    limits::LINE_BYTES,
+    text,
 };
 
 /// Number of a file's bytes in one `upload` command. In base64 they still fit into a line.

@@ -34,7 +34,7 @@ use warren_engine::{
     },
     state_dir::TEMPORARY_IDENTITY_FAULT,
 };
-use warren_model::{Invitation, Role, code::Code, features, limits::NICK_BYTES};
+use warren_model::{Invitation, Role, code::Code, error_stream::print_error, features, limits::NICK_BYTES};
 use warren_net::internal::scope;
 
 use self::{changes::Reload, relay::RelayAddresses};
@@ -55,7 +55,7 @@ use crate::app::{
         mainline::TO_INVITE,
         text::one_line,
     },
-    standard_streams::{print_error, waiting},
+    standard_streams::waiting,
 };
 
 /// How long `warren up` waits for a relay reservation, without which the next invitation would lack the

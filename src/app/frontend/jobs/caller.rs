@@ -18,6 +18,7 @@ use std::{
 
 use smol::future::block_on;
 use warren_base::on_thread;
+use warren_runner::{places::SHARING_HINT, wire::Exit};
 use warren_tunnels::{Service, limits::FLEET_NODES};
 
 use self::{
@@ -26,7 +27,6 @@ use self::{
     results::Results,
     session::{Ending, Session},
 };
-use super::{places::SHARING_HINT, wire::Exit};
 use crate::app::{
     cli::Exec,
     frontend::{

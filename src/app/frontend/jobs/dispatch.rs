@@ -22,6 +22,7 @@ use async_channel::{Receiver, Sender};
 use futures::StreamExt;
 use warren_engine::api::{Handle, Refusal, StreamService};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::passing;
 use warren_tunnels::{
     Call, Calls, Failure, Reason, Service, limits::TUNNEL_CHANNELS, local_ports::RunningJob,
 };
@@ -30,7 +31,6 @@ use self::{
     board::{Board, Change},
     pooled::{Claimed, PooledCalls},
 };
-use crate::app::frontend::passing;
 
 /// The frontend of the jobs. Dropping it withdraws the service, and closes the waiting calls.
 pub(super) struct Dispatcher {

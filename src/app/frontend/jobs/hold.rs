@@ -30,11 +30,11 @@ use smol::future::{self, block_on, or};
 
 pub use self::guard::{GUARD_ARGUMENT, GuardCalls, run_guard};
 use warren_base::on_thread;
+use warren_runner::{own_program, passing};
 
 use super::{
     WAS_INTERRUPTED,
     caller::{HOLD_VARIABLE, board_query, no_thread, notices, report, wait_reporter},
-    runners::own_program,
 };
 use crate::app::{
     cli::Hold,
@@ -46,7 +46,6 @@ use crate::app::{
             sockets,
         },
         json::{self, Object, Reading, value::string},
-        passing,
     },
     signals::is_ignored,
 };

@@ -10,12 +10,10 @@ use std::{
 use tinyjson::JsonValue;
 use warren_base::{files, on_thread};
 use warren_engine::settings::Config;
+use warren_runner::{NOBODY, default_confined_user};
 use warren_tunnels::local_ports;
 
 use crate::app::frontend::json::Reading;
-
-/// The user and the group `nobody`. The kernel also shows this ID for each user that a user namespace does not map.
-pub(super) const NOBODY: u32 = 65534;
 
 /// The node's directory for jobs. It exists if the node has ever had a runner.
 static JOBS_DIR: OnceLock<PathBuf> = OnceLock::new();
@@ -37,14 +35,6 @@ pub(super) async fn on_runner_attached() {
         // The directory usually exists, and a disk that cannot be written is a fault already.
         let _ = on_thread::run(move || DirBuilder::new().mode(0o700).create(dir)).await;
     }
-}
-
-/// Returns the user of the confined jobs of a runner without `--user`, which is `nobody` in place of root.
-pub(super) fn default_confined_user() -> u32 {
-    // The root of a user namespace with a single user is an ordinary user outside, and can become no other.
-    let is_only_user = files::system_text("/proc/self/uid_map").split_whitespace().skip(2).eq(["1"]);
-    let user = rustix::process::geteuid();
-    if user.is_root() && !is_only_user { NOBODY } else { user.as_raw() }
 }
 
 /// Returns the user IDs that the sockets of the confined jobs of the node's own runner can have.

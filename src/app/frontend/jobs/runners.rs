@@ -22,6 +22,7 @@ use warren_engine::{
     settings::{Config, ControlSocket, IdentitySource},
 };
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::{RunnerSettings, own_program};
 
 use super::{dispatch::Dispatcher, port_guard};
 use crate::app::{
@@ -40,83 +41,64 @@ pub(crate) static SPAWN: OnceLock<Spawn> = OnceLock::new();
 /// The settings of this process's node.
 static SETTINGS: OnceLock<RunnerSettings> = OnceLock::new();
 
-/// The settings that a node gives its runner.
-#[derive(Default)]
-pub(in crate::app::frontend) struct RunnerSettings {
-    /// Whether jobs may see everything that their user can.
-    pub(in crate::app::frontend) is_unconfined: bool,
-    /// The node's files and folders, which a confined job must not reach.
-    pub(in crate::app::frontend) secrets: Vec<PathBuf>,
-    /// The home directory of the node's user.
-    pub(in crate::app::frontend) home: Option<PathBuf>,
-    /// The folders for received files. Like `home`, a job sees one only if `shared` names exactly that folder.
-    pub(in crate::app::frontend) inboxes: Vec<PathBuf>,
-    /// The paths of `--share-with-jobs`.
-    pub(in crate::app::frontend) shared: Vec<PathBuf>,
-    /// The directory of the history, whose disk a job must not fill.
-    pub(in crate::app::frontend) history: Option<PathBuf>,
+fn settings_of(config: &Config) -> RunnerSettings {
+    let mut secrets = Vec::from_iter(config.kept.as_ref().map(|kept| match kept.peers.extension() {
+        // The files beside a key are hidden by their modes.
+        Some(_) => kept.clock.clone(),
+        None => kept.peers.with_file_name(""),
+    }));
+    if let IdentitySource::File(key) | IdentitySource::State(key) = &config.identity {
+        secrets.push(key.clone());
+    }
+    if let ControlSocket::At(socket) | ControlSocket::Usual(socket) = &config.control {
+        secrets.push(socket.clone());
+    }
+    let others = [&config.history, &config.private_rooms, &config.source.file, &config.identity_out];
+    secrets.extend(others.into_iter().flatten().cloned());
+    let options = &ReadOptions::of(&config.source).all;
+    secrets.extend(named_files(options).into_iter().flatten());
+    let inboxes = config.file_rules.iter().filter_map(|rule| rule.dir.as_ref());
+    secrets.extend(env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from));
+    let shared = options.share_with_jobs.iter().map(os_text::decode);
+    RunnerSettings {
+        is_unconfined: config.unconfined_jobs,
+        secrets: secrets.iter().filter_map(|path| path::absolute(path).ok()).collect(),
+        inboxes: inboxes.map(os_text::decode).collect(),
+        shared: shared.filter_map(|path| path::absolute(path).ok()).collect(),
+        history: config.history.as_ref().and_then(|dir| path::absolute(dir).ok()),
+        home: env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()),
+    }
 }
 
-impl RunnerSettings {
-    fn new(config: &Config) -> Self {
-        let mut secrets = Vec::from_iter(config.kept.as_ref().map(|kept| match kept.peers.extension() {
-            // The files beside a key are hidden by their modes.
-            Some(_) => kept.clock.clone(),
-            None => kept.peers.with_file_name(""),
-        }));
-        if let IdentitySource::File(key) | IdentitySource::State(key) = &config.identity {
-            secrets.push(key.clone());
-        }
-        if let ControlSocket::At(socket) | ControlSocket::Usual(socket) = &config.control {
-            secrets.push(socket.clone());
-        }
-        let others = [&config.history, &config.private_rooms, &config.source.file, &config.identity_out];
-        secrets.extend(others.into_iter().flatten().cloned());
-        let options = &ReadOptions::of(&config.source).all;
-        secrets.extend(named_files(options).into_iter().flatten());
-        let inboxes = config.file_rules.iter().filter_map(|rule| rule.dir.as_ref());
-        secrets.extend(env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from));
-        let shared = options.share_with_jobs.iter().map(os_text::decode);
-        RunnerSettings {
-            is_unconfined: config.unconfined_jobs,
-            secrets: secrets.iter().filter_map(|path| path::absolute(path).ok()).collect(),
-            inboxes: inboxes.map(os_text::decode).collect(),
-            shared: shared.filter_map(|path| path::absolute(path).ok()).collect(),
-            history: config.history.as_ref().and_then(|dir| path::absolute(dir).ok()),
-            home: env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()),
-        }
+/// Reads the fields of [`add_settings`]. Without them, jobs are confined.
+pub(super) fn parse_settings(line: &str) -> RunnerSettings {
+    let fields = line.parse().unwrap_or(JsonValue::Null);
+    let paths = |name| fields.texts(name).into_iter().map(os_text::decode).collect();
+    let path = |name| fields.has(name).then(|| os_text::decode(fields.text(name)));
+    RunnerSettings {
+        is_unconfined: fields.has("unconfined"),
+        secrets: paths("secrets"),
+        home: path("home"),
+        inboxes: paths("inboxes"),
+        shared: paths("shared"),
+        history: path("history"),
     }
+}
 
-    /// Reads the fields of [`Self::add_to`]. Without them, jobs are confined.
-    pub(in crate::app::frontend) fn parse(line: &str) -> Self {
-        let fields = line.parse().unwrap_or(JsonValue::Null);
-        let paths = |name| fields.texts(name).into_iter().map(os_text::decode).collect();
-        let path = |name| fields.has(name).then(|| os_text::decode(fields.text(name)));
-        RunnerSettings {
-            is_unconfined: fields.has("unconfined"),
-            secrets: paths("secrets"),
-            home: path("home"),
-            inboxes: paths("inboxes"),
-            shared: paths("shared"),
-            history: path("history"),
-        }
-    }
-
-    fn add_to(&self, object: Object) -> Object {
-        let text = |path: &PathBuf| string(&os_text::encode(path));
-        object
-            .flag_if("unconfined", self.is_unconfined)
-            .array("secrets", self.secrets.iter().map(text))
-            .array("inboxes", self.inboxes.iter().map(text))
-            .array("shared", self.shared.iter().map(text))
-            .maybe("history", self.history.as_ref().map(os_text::encode).as_ref())
-            .maybe("home", self.home.as_ref().map(os_text::encode).as_ref())
-    }
+fn add_settings(object: Object, settings: &RunnerSettings) -> Object {
+    let text = |path: &PathBuf| string(&os_text::encode(path));
+    object
+        .flag_if("unconfined", settings.is_unconfined)
+        .array("secrets", settings.secrets.iter().map(text))
+        .array("inboxes", settings.inboxes.iter().map(text))
+        .array("shared", settings.shared.iter().map(text))
+        .maybe("history", settings.history.as_ref().map(os_text::encode).as_ref())
+        .maybe("home", settings.home.as_ref().map(os_text::encode).as_ref())
 }
 
 /// Records the node's settings, and returns the task that serves jobs with its own runner until the node stops.
 pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output = ()> + use<> {
-    let settings = SETTINGS.get_or_init(|| RunnerSettings::new(config));
+    let settings = SETTINGS.get_or_init(|| settings_of(config));
     let dir = config.kept.as_ref().map(|kept| kept.named("jobs"));
     port_guard::on_node_start(config, dir.as_deref());
     let spawn = if config.no_runner { None } else { SPAWN.get() };
@@ -150,7 +132,8 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
     let Ok(runner) = PolledSocket::new(Arc::new(socket.into())) else { return };
     let settings = SETTINGS.get_or_init(RunnerSettings::default);
     let answer = |result| {
-        let answer = settings.add_to(Object::continued(json::answer_line("upgrade", Some("0"), &result)));
+        let answer =
+            add_settings(Object::continued(json::answer_line("upgrade", Some("0"), &result)), settings);
         // The runner may be gone.
         let _ = runner.get_ref().send((answer.line() + "\n").as_bytes());
     };
@@ -169,18 +152,12 @@ pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket:
     handle.report_board_event(BoardEvent::RunnerDetached).await;
 }
 
-/// Returns the path by which this program can start itself.
-pub(in crate::app::frontend) fn own_program() -> PathBuf {
-    // The program's file may have been replaced or removed by an upgrade.
-    env::current_exe().ok().filter(|path| path.exists()).unwrap_or("/proc/self/exe".into())
-}
-
 /// Starts a runner, and returns the connection to it. The runner exits when that connection closes.
 fn start(spawn: Spawn, dir: Option<&PathBuf>, settings: &RunnerSettings) -> io::Result<PolledSocket> {
     let mut words = vec![os_text::encode(own_program()), "runner".into()];
     words.extend(dir.map(|dir| format!("--dir={}", os_text::encode(dir))));
     let (ours, theirs) = UnixStream::pair()?;
-    let variable = format!("{OWN_RUNNER_VARIABLE}={}", settings.add_to(Object::new()).line());
+    let variable = format!("{OWN_RUNNER_VARIABLE}={}", add_settings(Object::new(), settings).line());
     let child = spawn(&words, &variable, [theirs.as_fd(), io::stderr().as_fd()])?;
     // The runner reports its own errors, so its status is only collected.
     on_thread::detach(move || _ = process::waitpid(Some(child), WaitOptions::empty()))?;

@@ -35,6 +35,7 @@ use warren_engine::{
 };
 use warren_model::{PeerName, Room, profile};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::passing;
 use warren_tunnels::{Reason, Service};
 
 use self::{
@@ -43,10 +44,7 @@ use self::{
     pool::{Goal, Pool, Progress, Wanted},
 };
 use super::dispatch::exchange::{OFFER, Request};
-use crate::app::frontend::{
-    json::{self, Object, Reading, value::string},
-    passing,
-};
+use crate::app::frontend::json::{self, Object, Reading, value::string};
 
 /// Interval at which a search looks for new devices, and tells its client that it still waits.
 const REFRESH: Duration = Duration::from_millis(500);

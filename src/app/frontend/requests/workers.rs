@@ -26,9 +26,8 @@ use warren_engine::{
 };
 use warren_model::{grantee::Grantee, naming::Naming};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::passing;
 use warren_tunnels::{Call, Calls, Duplex, Failure, Reason, Service, limits::TUNNEL_CHANNELS};
-
-use crate::app::frontend::passing;
 
 /// Maximum number of idle workers of one process that count. It is far more than a machine has cores.
 const IDLE_WORKERS: usize = 1024;

@@ -6,13 +6,10 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use warren_engine::api::Command;
-use warren_model::{Content, Invitation, Room, is_filler, is_lobby};
+use warren_model::{Content, Invitation, Room, error_stream::print_error, is_filler, is_lobby};
 
 use super::parse::ParsedLine;
-use crate::app::{
-    frontend::commands::{UserCommand, chat},
-    standard_streams::print_error,
-};
+use crate::app::frontend::commands::{UserCommand, chat};
 
 const NOT_FOR_THE_ROOM: &str = "not sent: this line seems not to be meant for the room; --piped-commands obeys it, 'warren pub' sends it as text";
 

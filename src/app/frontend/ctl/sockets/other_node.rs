@@ -14,10 +14,11 @@ use warren_engine::settings::{
     Config, IdentitySource, Kept,
     name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
 };
-use warren_model::features;
+use warren_model::{error_stream::print_error, features};
+use warren_runner::User;
 
 use super::user_dirs::UserDirs;
-use crate::app::{config::reload::ReadOptions, frontend::users::User, standard_streams::print_error};
+use crate::app::config::reload::ReadOptions;
 
 /// A node on this machine that the user probably means, and whose key the command would not use.
 #[derive(Debug, thiserror::Error)]

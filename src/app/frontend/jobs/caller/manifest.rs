@@ -20,19 +20,17 @@ use prost::Message;
 
 pub(super) use self::contents::{Source, Uploads};
 use warren_base::files::os_text;
+use warren_runner::{
+    Executable,
+    places::place_of,
+    wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
+};
 
 use self::{contents::Contents, libraries::Libraries};
 use super::{environment, notices, terminal};
 use crate::app::{
     cli::Exec,
-    frontend::{
-        ctl::{CtlError, pubsub::seconds},
-        jobs::{
-            executable::Executable,
-            places::place_of,
-            wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
-        },
-    },
+    frontend::ctl::{CtlError, pubsub::seconds},
 };
 
 /// Time limit of an upload, unless `--wait` and `--timeout` together bound the call. It suffices for 200 MB at

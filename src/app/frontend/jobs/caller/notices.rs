@@ -6,12 +6,9 @@
 use std::{fs::File, io::Write, sync::OnceLock};
 
 use warren_base::{files::os_text, mutex::Mutex};
-use warren_model::redaction::hide_secrets;
+use warren_model::{error_stream::print_error, redaction::hide_secrets};
 
-use crate::app::{
-    frontend::{ctl::CtlError, json::Object},
-    standard_streams::print_error,
-};
+use crate::app::frontend::{ctl::CtlError, json::Object};
 
 /// The file of `--report`. It is global, since a process runs only one command.
 static REPORT: OnceLock<Mutex<File>> = OnceLock::new();

@@ -10,8 +10,7 @@ use rustix::{
     io::Errno,
 };
 use warren_base::mutex::Mutex;
-
-use crate::app::frontend::jobs::wire::CHUNK_BYTES;
+use warren_runner::wire::CHUNK_BYTES;
 
 /// Keeps the lines of different boards from being mixed.
 static WRITING: Mutex<()> = Mutex::new(());

@@ -15,8 +15,7 @@ use rustix::{
 };
 use warren_base::files;
 use warren_model::label;
-
-use crate::app::frontend::jobs::wire;
+use warren_runner::wire;
 
 pub(super) struct Results<'a> {
     /// The values of `--fetch`.

@@ -12,6 +12,7 @@ use rustix::{
     io::Errno,
 };
 use warren_base::on_thread;
+use warren_runner::wire::{self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, Terminal};
 
 use super::{
     manifest::Manifest,
@@ -21,9 +22,6 @@ use super::{
     signals,
     terminal::{self, SavedSettings, is_in_background},
     upload::Upload,
-};
-use crate::app::frontend::jobs::wire::{
-    self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, Terminal,
 };
 
 /// How often a job that the user has put in the background checks whether it may read the terminal again.

@@ -11,15 +11,10 @@ use prost::Message;
 use rustix::process::Signal;
 use smol::future::block_on;
 use warren_base::on_thread;
+use warren_runner::wire::{FrameWriter, Kind, SIGNALS};
 
 use super::terminal;
-use crate::app::{
-    frontend::jobs::{
-        WAS_INTERRUPTED,
-        wire::{FrameWriter, Kind, SIGNALS},
-    },
-    signals::is_ignored,
-};
+use crate::app::{frontend::jobs::WAS_INTERRUPTED, signals::is_ignored};
 
 /// The number of the signal that has made this process abandon its job, or 0.
 static ABANDONING_SIGNAL: AtomicU8 = AtomicU8::new(0);

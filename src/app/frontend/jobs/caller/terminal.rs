@@ -10,11 +10,9 @@ use std::{
 };
 
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
+use warren_runner::wire::Terminal;
 
-use crate::app::{
-    cli::Exec,
-    frontend::{ctl::CtlError, jobs::wire::Terminal},
-};
+use crate::app::{cli::Exec, frontend::ctl::CtlError};
 
 /// Restores the settings of this process's terminal when it is dropped.
 pub(super) struct SavedSettings(Termios);

@@ -15,10 +15,10 @@ use warren_base::{
     on_thread,
     timeout::timeout,
 };
-use warren_engine::error_stream::write_error;
+use warren_model::error_stream::write_error;
+use warren_runner::wire::{FrameWriter, Kind, PIECE_BYTES};
 
 use super::manifest::{Manifest, Source};
-use crate::app::frontend::jobs::wire::{FrameWriter, Kind, PIECE_BYTES};
 
 /// The level of DEFLATE. Higher levels take much longer, and shrink a test program by only a few per cent.
 const COMPRESSION_LEVEL: u8 = 2;

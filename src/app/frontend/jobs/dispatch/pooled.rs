@@ -14,10 +14,10 @@ use libp2p::PeerId;
 use warren_base::delay::Delay;
 use warren_engine::api::{BoardEvent, Hold};
 use warren_net::internal::transport::readiness::PolledSocket;
+use warren_runner::wire::SILENCE;
 use warren_tunnels::{Call, Service, limits::TUNNEL_CHANNELS};
 
 use super::exchange::{Greeting, OFFER, OFFER_TIME, REQUEST_BYTES, Request};
-use crate::app::frontend::jobs::wire::SILENCE;
 
 /// The pooled calls of one service, oldest first.
 pub(super) struct PooledCalls {

@@ -37,6 +37,7 @@ use rustix::{
     stdio,
 };
 use warren_base::{files::os_text, on_thread};
+use warren_runner::passing;
 
 use self::supervisor::{Node, Supervisor, send_report};
 use super::{catch_signals, descendants};
@@ -44,7 +45,6 @@ use crate::app::frontend::{
     ctl::any::release_hold,
     jobs::caller::{FAILED, notices},
     json::{self, Object, Reading},
-    passing,
 };
 
 /// The only argument with which `warren` is the guard of a hold.

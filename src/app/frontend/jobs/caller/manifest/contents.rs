@@ -14,13 +14,13 @@ use prost::Message;
 use ring::digest::{SHA256, digest};
 use warren_base::files::os_text;
 use warren_engine::files;
-
-use super::{hashes::Hashes, resolve};
-use crate::app::frontend::jobs::{
-    caller::notices,
+use warren_runner::{
     places::{place_of, under},
     wire::{FileEntry, JOB_FILES, Job, Listing, PAYLOAD_BYTES, bytes_of},
 };
+
+use super::{hashes::Hashes, resolve};
+use crate::app::frontend::jobs::caller::notices;
 
 /// Maximum size of all files of a job. More is most likely a mistake, such as `--send` of a whole `target`.
 const JOB_BYTES: u64 = 4 << 30;

@@ -15,11 +15,9 @@ use std::{
 
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use warren_engine::files;
+use warren_runner::wire::{self, JOB_FILES};
 
-use crate::app::frontend::jobs::{
-    user_cache_dir,
-    wire::{self, JOB_FILES},
-};
+use crate::app::frontend::jobs::user_cache_dir;
 
 /// A file's device, inode, size, and the times of its last modification and its last change.
 type Stamp = [u8; STAMP_BYTES];

@@ -8,13 +8,13 @@ use std::{
 };
 
 use warren_base::files::os_text;
-
-use super::resolve;
-use crate::app::frontend::jobs::{
-    executable::Executable,
+use warren_runner::{
+    Executable,
     places::{is_system_path, place_of},
     wire::{LIBRARY_PATH, PathVariable, bytes_of},
 };
+
+use super::resolve;
 
 /// The beginnings of the names of the C library's parts, which have to match the board's loader.
 const C_LIBRARY: [&str; 10] = [

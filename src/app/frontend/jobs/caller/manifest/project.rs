@@ -8,9 +8,9 @@ use std::{
 };
 
 use warren_base::files::{self, os_text};
+use warren_runner::wire::path_of;
 
 use super::hashes;
-use crate::app::frontend::jobs::wire::path_of;
 
 const CARGO_MANIFEST: &str = "Cargo.toml";
 
