@@ -25,7 +25,6 @@ mod subscription;
 mod warren;
 
 pub(crate) use self::host::Host;
-pub use self::stream::{Allow, Listener, Stream};
 pub use self::{
     builder::Builder,
     direct::{DirectMessage, Inbox, Receipt},
@@ -36,6 +35,7 @@ pub use self::{
     message::Message,
     room::Room,
     roster::{Device, OpenInvitation, Role, Roster},
+    stream::{Allow, Listener, Stream},
     subscription::{Cursor, Start, Subscription},
     warren::{Peer, Warren},
 };

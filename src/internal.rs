@@ -37,13 +37,6 @@ pub mod identity {
 }
 
 pub mod limits {
-    pub use crate::app::{
-        frontend::limits::{
-            CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, WEB_CLIENTS,
-            WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
-        },
-        limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
-    };
     pub use warren_engine::{
         api::limits::HISTORY_SHOWN_MOST,
         direct::limits::TYPING_INTERVAL,
@@ -78,6 +71,14 @@ pub mod limits {
     pub use warren_private::limits::PRIVATE_MEMBERS;
     pub use warren_rooms::limits::{
         CONTROL_EVENT_BYTES, EVENT_BYTES, PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER,
+    };
+
+    pub use crate::app::{
+        frontend::limits::{
+            CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, WEB_CLIENTS,
+            WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
+        },
+        limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
     };
 }
 

@@ -143,16 +143,15 @@ mod embed;
 #[doc(hidden)]
 pub mod internal;
 
+#[doc(no_inline)]
+pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
+pub use warren_net::transport;
+
 #[doc(hidden)]
 pub use self::app::entry;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use self::app::fuzzing;
-
-#[doc(no_inline)]
-pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
-pub use warren_net::transport;
-
 pub use self::embed::{
     Allow, Builder, Cursor, Device, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation,
     Listener, Message, OpenInvitation, Peer, Receipt, Result, Role, Room, Roster, Start, Stream,

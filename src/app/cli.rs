@@ -16,20 +16,16 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub(crate) use self::subcommands::{Backup, Down, Exec, Hold, Logs, Pair, Restart, Restore, Runner, Up};
 pub(crate) use self::{
-    completions::NoCompletions,
-    spec::{Mode, Needs},
-};
-pub(crate) use self::{
-    completions::proposals,
+    completions::{NoCompletions, proposals},
     grammar::{Given, Grammar, Group, Values, subcommand},
     line::Line,
     options::node_grammar,
     parser::{COMMAND_OPTIONS, PROGRAM_OPTIONS},
-    spec::{Spec, Times, operand, switch, value},
+    spec::{Mode, Needs, Spec, Times, operand, switch, value},
     subcommands::{
-        Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe, Wake,
+        Ask, Backup, Completions, Ctl, Down, Exec, Forward, Hold, Id, Invite, Logs, Nat, Page, Pair, Publish,
+        Restart, Restore, Runner, Serve, Ssh, Subscribe, Up, Wake,
     },
     table::NodeOptions,
 };

@@ -9,21 +9,21 @@ use std::{
 };
 
 use argh::CommandInfoWithArgs;
-
-pub use crate::app::frontend::{
-    jobs::{GUARD_ARGUMENT, GuardCalls, run_guard},
-    local_time::set_offset,
-};
 use warren_base::{accounts, memory};
-use warren_model::features;
+use warren_model::{
+    error_stream::{flush_errors, print_error},
+    features,
+};
 pub use warren_model::{
     features::{EDITOR, EXEC, PAIRING, PRIVATE},
     redaction::hide_keys,
 };
 pub use warren_runner::{INIT_ARGUMENT, InitCalls, run_init};
 
-use warren_model::error_stream::{flush_errors, print_error};
-
+pub use crate::app::frontend::{
+    jobs::{GUARD_ARGUMENT, GuardCalls, run_guard},
+    local_time::set_offset,
+};
 use crate::app::{
     cli::{
         self, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat, NodeOptions, Page,

@@ -36,11 +36,12 @@ mod text;
 #[cfg(feature = "web")]
 pub(crate) mod web;
 
+#[cfg(feature = "mqtt")]
+pub(crate) use warren_mqtt as mqtt;
+
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::inert as metrics;
 #[cfg(not(feature = "mqtt"))]
 pub(crate) use self::inert as mqtt;
 #[cfg(not(feature = "web"))]
 pub(crate) use self::inert as web;
-#[cfg(feature = "mqtt")]
-pub(crate) use warren_mqtt as mqtt;

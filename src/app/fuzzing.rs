@@ -6,17 +6,17 @@ mod autonat;
 mod settings;
 mod system;
 
-pub use warren_engine::direct::fuzzing::mail;
-pub use warren_engine::fuzzing::blobs::peer as bodies;
-pub use warren_engine::transfers::fuzzing::{archive, file};
+use warren_engine::{backup, node, transfers};
+pub use warren_engine::{
+    direct::fuzzing::mail,
+    fuzzing::blobs::peer as bodies,
+    transfers::fuzzing::{archive, file},
+};
 use warren_gossip::internal as gossip;
 pub use warren_history::fuzzing::{exchange as history_exchange, file as history_file};
 use warren_model::large;
-use warren_net::internal::connections::upkeep;
+use warren_net::{internal as net, internal::connections::upkeep};
 pub use warren_tunnels::fuzzing::session::tunnel;
-
-use warren_engine::{backup, node, transfers};
-use warren_net::internal as net;
 
 use crate::app::frontend;
 

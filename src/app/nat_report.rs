@@ -8,13 +8,13 @@ mod examination;
 
 use std::{fmt, net::IpAddr};
 
-pub(crate) use self::examination::run;
 use warren_engine::api::Forwarding;
 use warren_net::internal::nat::{
     report::{NatSummary, RouterReport, Support, quic_addr},
     uplink_report::UplinkInfo,
 };
 
+pub(crate) use self::examination::run;
 use crate::app::config::relay::RELAY_PORT;
 
 /// The result of `warren nat`.

@@ -158,7 +158,7 @@ pub(crate) fn fresh(text: &str) -> Vec<u8> {
     envelope("lobby", text, Duration::ZERO)
 }
 
-/// The outer layer of the wire format, as `rooms/envelope.rs` describes it.
+/// The outer layer of the wire format, as `crates/model/src/envelope.rs` describes it.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Sealed {
     #[prost(bytes = "vec", tag = "1")]

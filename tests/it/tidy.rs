@@ -459,18 +459,18 @@ fn is_for_tests(path: &str) -> bool {
     path.ends_with("/tests.rs") || path.ends_with("/testing.rs") || path.contains("/tests/")
 }
 
-/// The manifest of the crate that a source file belongs to.
+/// The manifest that defines the features of a source file. Most crates only repeat the main one's.
 fn manifest_of(path: &str) -> String {
     match path.strip_prefix("crates/").and_then(|rest| rest.split_once('/')) {
-        Some((name, _)) => format!("crates/{name}/Cargo.toml"),
-        None => "Cargo.toml".into(),
+        Some((name @ ("base" | "gossip" | "net"), _)) => format!("crates/{name}/Cargo.toml"),
+        _ => "Cargo.toml".into(),
     }
 }
 
 /// Whether a feature adds another project's code, in its own crate or in one of `crates/`.
 fn brings_crate(manifest: &str, feature: &str) -> bool {
     cargo_features(manifest)[feature].iter().any(|part| match part.split_once('/') {
-        Some((package, feature)) => match package.strip_prefix("warren-") {
+        Some((package, feature)) => match package.trim_end_matches('?').strip_prefix("warren-") {
             Some(name) => brings_crate(&format!("crates/{name}/Cargo.toml"), feature),
             None => true,
         },

@@ -1,4 +1,4 @@
-// Peers ask each other for bodies, with one question on each stream: src/engine/blobs/wire.rs.
+// Peers ask each other for bodies, with one question on each stream: crates/engine/src/blobs/wire.rs.
 import { Cursor, EMPTY, bigEndian, concat, ensure, number, text, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import { debug, timeout } from "../tasks.js";

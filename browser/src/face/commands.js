@@ -17,7 +17,7 @@ import { rosterOf } from "./roster.js";
  * @typedef {import("../rooms/room.js").Room} Room
  */
 
-/** Blanks and invisible marks around a name, which no room has: `Room::read` in src/base/model.rs. */
+/** Blanks and invisible marks around a name, which no room has: `Room::read` in crates/model/src/lib.rs. */
 const EDGES = /^[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+|[\s\u200b-\u200f\u202a-\u202e\u2060-\u206f]+$/g;
 
 /**

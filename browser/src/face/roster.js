@@ -16,13 +16,13 @@ const PEER_ID_END = 6;
 const ROLES = { [MEMBER]: "member", [OWNER]: "owner", [KEEPER]: "keeper" };
 
 /**
- * The fields for a name that an owner gave, if it is one: src/base/model/roster_name.rs.
+ * The fields for a name that an owner gave, if it is one: crates/model/src/roster_name.rs.
  * @type {(name: string) => Fields}
  */
 const naming = (name) => (isNick(name) && /^[^\s/@:]+(\/[^\s/@:]+)?$/.test(name) ? { name, person: name.split("/")[0] } : {});
 
 /**
- * The event for a change of owners, if there is one: src/engine/api/roster.rs.
+ * The event for a change of owners, if there is one: crates/engine/src/api/roster.rs.
  * @type {(room: string, before: Ownership, after: Ownership) => Fields | undefined}
  */
 export function ownersChanged(room, before, after) {

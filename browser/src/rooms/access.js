@@ -1,4 +1,4 @@
-// What a member knows of a private room. src/engine/rooms/private describes notices, boxes, epochs and frames.
+// What a member knows of a private room. crates/private/src describes notices, boxes, epochs and frames.
 import {
   Cursor, EMPTY, base58, base64url, bigEndian, chunks, compare, concat, ensure, equal, fromBase58, fromHex, hex, number, random, utf8,
 } from "../bytes.js";

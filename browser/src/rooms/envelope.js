@@ -1,4 +1,4 @@
-// Signed messages, their names and their times: src/engine/rooms/envelope.rs, plain.rs and clock.rs.
+// Signed messages, their names and their times: crates/model/src/envelope.rs, plain.rs and clock.rs.
 import { readReference, writeReference } from "../bodies/body.js";
 import { EMPTY, base58, bigEndian, concat, ensure, fromBase58, hex, text, utf8 } from "../bytes.js";
 import { verify } from "../keys.js";
@@ -77,7 +77,7 @@ export function open(data, topic) {
   return { ...content, nick: content.nick.trim(), author: verify(content.key, concat(DOMAIN, sealed.content), sealed.signature) };
 }
 
-/** The fields of an attachment. They hide its subject from 0.2: src/engine/rooms/envelope/large.rs. */
+/** The fields of an attachment. They hide its subject from 0.2: crates/model/src/envelope/large.rs. */
 export const packAttachment = (reference) => ({ kind: DATA, subject: "$batch", text: ATTACHMENT, large: writeReference(reference) });
 
 /** The reference of an attachment. Undefined for other messages, and for a malformed one, as at a node. */

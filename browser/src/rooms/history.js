@@ -1,4 +1,4 @@
-// Two members compare what they remember of a room, and send each other what is missing: src/engine/rooms/history/sync.rs.
+// Two members compare what they remember of a room, and send each other what is missing: crates/history/src/sync.rs.
 import { Cursor, EMPTY, bigEndian, chunks, concat, ensure, equal, hex, number, random } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
@@ -15,7 +15,7 @@ const Step = message({ ranges: [1, bytes], wanted: [2, bytes], envelopes: [3, by
 const UNLIMITED = 2n ** 64n - 1n;
 
 /**
- * All messages from a time on: src/engine/rooms/history/window.rs. Without a window, a node reads its whole history, and
+ * All messages from a time on: crates/history/src/window.rs. Without a window, a node reads its whole history, and
  * concludes afterwards that the page has nothing more for it. `waiting` asks the peer to accept messages of that age.
  */
 function windowFrom(ms) {

@@ -8,7 +8,7 @@ import { shownAt, textsOf } from "./order.js";
 import { Reach } from "./reach.js";
 import { linksOf, replaces } from "./revisions.js";
 
-/** The ID of a line, from that of its envelope: `line_id` in src/base/model/message.rs. */
+/** The ID of a line, from that of its envelope: `line_id` in crates/model/src/message.rs. */
 const lineId = (id, index) => id.with(30, id[30] ^ (index >> 8)).with(31, id[31] ^ (index & 255));
 const byTime = (a, b) => Number(a.time - b.time) || compare(a.id, b.id);
 const nameOf = ({ author, seqno, time }) => `${author} ${seqno ?? time}`;

@@ -1,4 +1,4 @@
-// Who is in one room, and who may be gone: src/engine/rooms/members.rs. Pure.
+// Who is in one room, and who may be gone: crates/rooms/src/members.rs. Pure.
 //
 // A member whose connection has ended is a suspect. The page then asks the room for it, and doubts it until it announces
 // itself. Those that hear the question doubt it, too.

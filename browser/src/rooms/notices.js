@@ -1,4 +1,4 @@
-// Peers hand on the notices of private rooms: src/engine/rooms/private/service/exchange.rs.
+// Peers hand on the notices of private rooms: crates/private/src/service/exchange.rs.
 import { EMPTY, ensure, equal, random } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";

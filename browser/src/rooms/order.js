@@ -161,7 +161,7 @@ export class Order {
 }
 
 /**
- * The values of a batch, up to its first malformed record, as in src/engine/rooms/series.rs.
+ * The values of a batch, up to its first malformed record, as in crates/model/src/series.rs.
  * @param {Numbered} message
  * @returns {Uint8Array[]}
  */

@@ -1,4 +1,4 @@
-// Finds a recovery code in a text, as people copy it: src/base/model/recovery_code.rs. Pure.
+// Finds a recovery code in a text, as people copy it: crates/model/src/recovery_code.rs. Pure.
 import { bigEndian, equal } from "../bytes.js";
 import { hash } from "../keys.js";
 

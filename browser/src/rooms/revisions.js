@@ -40,7 +40,7 @@ const NONE = Wire.decode(EMPTY);
 const exactly = (field, length) => (field.length === length ? field : EMPTY);
 
 /**
- * A malformed field counts as absent, as in src/engine/rooms/envelope/links.rs. Only a numbered line has revisions, and an
+ * A malformed field counts as absent, as in crates/model/src/envelope/links.rs. Only a numbered line has revisions, and an
  * attachment can only be a reply.
  * @param {{ kind: number, links?: Uint8Array, place?: Uint8Array, large?: Uint8Array }} message
  * @returns {Links}

@@ -34,7 +34,7 @@ use rustix::{fs::FlockOperation, io::Errno};
 pub use self::{
     disk::Disk,
     drive::{Drive, DriveFile},
-    file::{StateFile, Written},
+    file::{StateFile, Waiter, Written},
     mount_note::MountNote,
     retry::Retry,
     silence::Watch,

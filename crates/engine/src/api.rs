@@ -36,6 +36,27 @@ pub(crate) mod transfers;
 mod tunnels;
 pub(crate) mod typed;
 
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use async_channel::{Receiver, Sender};
+use warren_base::{
+    faults::FaultList,
+    on_thread,
+    store::{StateFile, Written},
+};
+use warren_model::{Nick, Room, event::Event, features, leaf::LeafRoom, space::BrokerStorage};
+use warren_rooms::{
+    EventBus, EventReader, ReviseAction, RoomError,
+    limits::{CONTROL_EVENT_BYTES, EVENT_BYTES},
+};
+
+use self::large::Prepared;
 pub use self::{
     advice::{Forwarding, NOTHING_TO_DO, Picture, remedy},
     boards::{
@@ -69,32 +90,11 @@ pub use self::{
     tunnels::{ForwardCommand, Session, TunnelCommand},
     typed::{Joined, MainlineChoice, SentMessages},
 };
-
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
-    },
+pub(crate) use self::{
+    command::{HAS_REMOVAL, Neglected},
+    payload::Pieces,
+    requests::Request,
 };
-use warren_rooms::{ReviseAction, limits::EVENT_BYTES};
-
-use async_channel::{Receiver, Sender};
-use warren_model::event::Event;
-use warren_rooms::{EventBus, EventReader, RoomError};
-
-pub(crate) use self::command::{HAS_REMOVAL, Neglected};
-
-pub(crate) use self::{payload::Pieces, requests::Request};
-use warren_base::{
-    faults::FaultList,
-    on_thread,
-    store::{StateFile, Written},
-};
-use warren_model::{Nick, Room, features, leaf::LeafRoom, space::BrokerStorage};
-use warren_rooms::limits::CONTROL_EVENT_BYTES;
-
-use self::large::Prepared;
 
 /// The channel for the answer to a command.
 pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;

@@ -18,6 +18,8 @@ mod room_names;
 mod stage;
 mod taking;
 
+use std::{io, path::Path};
+
 pub use self::{
     contents::Contents,
     locating::{has_state, key_of, state_of_key},
@@ -26,9 +28,6 @@ pub use self::{
     restoring::{Destination, examine, restore},
     taking::{Source, take},
 };
-
-use std::{io, path::Path};
-
 use crate::files::exceptions::printable;
 
 /// The error is a message that is shown to the user as it is.

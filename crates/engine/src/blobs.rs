@@ -31,15 +31,13 @@ use std::{io, path::Path, time::Instant};
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
-use warren_rooms::RoomError;
-
-pub(crate) use self::disk::is_intact_file;
 use warren_base::{faults::FaultList, memory::Share, store::Retry};
 use warren_gossip::internal::{Router, TopicId};
 use warren_model::{Room, cursor::author_of, dating::Steady, large::PayloadId};
 use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams};
-use warren_rooms::{Claim, Reference, Referrer, Rooms};
+use warren_rooms::{Claim, Reference, Referrer, RoomError, Rooms};
 
+pub(crate) use self::disk::is_intact_file;
 use self::{
     cache::{ATTACHMENT_BIT, Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},

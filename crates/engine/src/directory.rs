@@ -29,14 +29,12 @@ mod seen;
 mod spelling;
 
 use libp2p::PeerId;
-use warren_private::PrivateError;
+use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features, naming::Naming};
+use warren_private::{Device, PrivateError, Roster};
+use warren_rooms::Rooms;
 
 use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::seen::{Seen, SeenPeer};
-use warren_model::{MuteError, Nick, PeerName, PeerNameError, Room, features, naming::Naming};
-use warren_private::{Device, Roster};
-use warren_rooms::Rooms;
-
 use crate::{
     api::{Refusal, roster::LeafState},
     settings::contacts::ContactList,

@@ -1,13 +1,6 @@
 //! The fuzz targets of this crate.
 
-pub use crate::transfers::fuzzing as transfers;
-
-pub use crate::requests::fuzzing as requests;
-
-pub use crate::pairing::fuzzing as pairing;
-
-pub use crate::leaves::fuzzing as leaves;
-
-pub use crate::direct::fuzzing as direct;
-
-pub use crate::blobs::fuzzing as blobs;
+pub use crate::{
+    blobs::fuzzing as blobs, direct::fuzzing as direct, leaves::fuzzing as leaves,
+    pairing::fuzzing as pairing, requests::fuzzing as requests, transfers::fuzzing as transfers,
+};

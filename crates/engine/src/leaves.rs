@@ -38,6 +38,9 @@ use async_channel::Receiver;
 use futures::AsyncReadExt;
 use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
+use warren_base::{faults::FaultList, timeout::io_timeout};
+use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams, frame};
+use warren_rooms::Rooms;
 
 pub(crate) use self::{
     hub::{Approval, Hub, Renaming},
@@ -46,10 +49,6 @@ pub(crate) use self::{
     registry::Registry,
     uplink::{Uplink, hub_of},
 };
-use warren_base::{faults::FaultList, timeout::io_timeout};
-use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams, frame};
-use warren_rooms::Rooms;
-
 use self::{
     pump::{Input, Pumps},
     storing::{Call, HeldCalls},

@@ -16,10 +16,8 @@ use std::{
 use async_channel::Sender;
 use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
-pub use warren_base::calendar::date;
-pub use warren_base::logs::*;
-
 use warren_base::spelling::unprintable;
+pub use warren_base::{calendar::date, logs::*};
 use warren_model::{error_stream, redaction::hide_secrets};
 
 /// Log level and format.

@@ -51,8 +51,6 @@ mod throttling;
 mod timer;
 mod waiting;
 
-pub use self::{limits::PAIRING_PERMISSIONS, remembered::Remembered};
-
 use std::{
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant, SystemTime},
@@ -108,6 +106,7 @@ use self::{
     timer::Timer,
     waiting::{LoopEvent, Wakers},
 };
+pub use self::{limits::PAIRING_PERMISSIONS, remembered::Remembered};
 use crate::{
     api::{Handle, Inbox, Refusal},
     logs,

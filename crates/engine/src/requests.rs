@@ -24,18 +24,16 @@ pub(crate) mod framed;
 pub mod fuzzing;
 mod stream;
 
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+use warren_base::{backoff::Backoff, delay::Delay};
+use warren_tunnels::{Reason, Service};
+
 pub use self::{
     framed::Framed,
     stream::{KeptStreams, Order, RequestStream},
 };
-
-use std::time::{Duration, Instant};
-
-use libp2p::PeerId;
-
-use warren_base::{backoff::Backoff, delay::Delay};
-use warren_tunnels::{Reason, Service};
-
 use crate::api::Handle;
 
 /// Maximum size of a request or a response. Larger data should be sent as a file.

@@ -27,21 +27,6 @@ pub mod sync;
 pub mod transports;
 pub mod tunnels;
 
-#[cfg(feature = "mqtt")]
-pub use self::mqtt::AclLine;
-pub(crate) use self::{addresses::dialable, file_rule::FileRule, mail::MailConfig};
-pub use self::{
-    error::{AddressError, ConfigError},
-    mqtt::{MqttConfig, MqttUser},
-    service::{ControlSocket, control_dirs},
-    source::{ConfigSource, OptionChanges},
-    state::Kept,
-};
-pub use self::{
-    mainline::MainlineConfig,
-    mqtt::MqttFiles,
-    state::{home_state_dir, user_file, user_file_path, usual_state_dir},
-};
 use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
@@ -56,6 +41,17 @@ use warren_net::internal::{
 };
 use warren_tunnels::{ForwardRule, TunnelConfig};
 
+#[cfg(feature = "mqtt")]
+pub use self::mqtt::AclLine;
+pub(crate) use self::{addresses::dialable, file_rule::FileRule, mail::MailConfig};
+pub use self::{
+    error::{AddressError, ConfigError},
+    mainline::MainlineConfig,
+    mqtt::{MqttConfig, MqttFiles, MqttUser},
+    service::{ControlSocket, control_dirs},
+    source::{ConfigSource, OptionChanges},
+    state::{Kept, home_state_dir, user_file, user_file_path, usual_state_dir},
+};
 use crate::logs::LogConfig;
 
 /// Where a node's key comes from.

@@ -6,8 +6,6 @@
 
 pub(crate) mod token_permissions;
 
-pub use self::token_permissions::{TokenPermissions, load};
-
 use std::{fs, io, path::Path, time::Duration};
 
 use libp2p::identity::Keypair;
@@ -20,6 +18,7 @@ use warren_model::{
     identity::{self, IdentityError},
 };
 
+pub use self::token_permissions::{TokenPermissions, load};
 use crate::{
     files::{self, durable::dir_of},
     logs,

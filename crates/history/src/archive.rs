@@ -1,4 +1,4 @@
-//! The interface of the node's loop to the history on disk. `Store` in `rooms/service/room_log` owns it.
+//! The interface of the node's loop to the history on disk. `Store` in `crates/rooms/src/service/room_log` owns it.
 //!
 //! The loop never waits for the disk. It sends writes and queries to the database's thread, and gets the
 //! results as [`ArchiveEvent`]. Writes that are ready at about the same time share one commit.
@@ -24,7 +24,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(crate) use self::opener::Opener;
 use warren_base::{
     backoff::Backoff,
     faults::{FaultList, Kind, faults},
@@ -34,6 +33,7 @@ use warren_base::{
 };
 use warren_model::{DiskKeep, Mask, Room, dating::Steady};
 
+pub(crate) use self::opener::Opener;
 use self::{
     queue_space::Measurement,
     thread::Thread,

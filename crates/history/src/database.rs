@@ -45,6 +45,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use warren_base::{faults::FaultList, logs};
+use warren_model::{DiskKeep, Room, Timestamp, dating::Steady};
+
 use self::{
     books::{Metadata, Tally},
     cutoffs::Cutoffs,
@@ -55,9 +58,6 @@ use self::{
     sql::Sql,
 };
 pub use self::{checking::is_sound, shortening::check_keep};
-use warren_base::{faults::FaultList, logs};
-use warren_model::{DiskKeep, Room, Timestamp, dating::Steady};
-
 use crate::{
     query::{Found, Query},
     record::{ExpiryContext, Extent, Import, Opened, Trace, Write},

@@ -2,7 +2,6 @@
 
 pub mod numbered;
 
-pub use crate::database::fuzzing as database;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
@@ -11,6 +10,7 @@ use warren_gossip::internal::message_id;
 use warren_model::{Keep, Pass, Room, Timestamp, envelope::Key};
 use warren_net::internal::fuzzing::{parsed, peer, script};
 
+pub use crate::database::fuzzing as database;
 use crate::{
     disk,
     exchange::{self, Ended, Offer},

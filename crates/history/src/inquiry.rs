@@ -1,5 +1,5 @@
 //! The protocol by which a writer asks its neighbours for the version of a subject's retained value. A writer
-//! that may lack the current value needs that version to publish a greater one. `rooms/service/writers.rs`
+//! that may lack the current value needs that version to publish a greater one. `crates/rooms/src/service/writers.rs`
 //! decides when to ask.
 //!
 //! ```text

@@ -140,7 +140,7 @@ impl Ledger {
         self.runs.values().map(|run| &**run)
     }
 
-    pub fn len(&self) -> usize {
+    pub fn run_count(&self) -> usize {
         self.runs.len()
     }
 

@@ -22,11 +22,6 @@ use std::{
 };
 
 use libp2p::PeerId;
-
-pub(crate) use self::capacity::{DroppedValues, Storage};
-pub(crate) use self::comparing::Remembered;
-use self::shares::Measure;
-pub(crate) use crate::Entry;
 use warren_base::{accounts::Account, flat::FlatMap};
 use warren_model::{
     HistoryExtent, Keep, MessageId, Room, Timestamp,
@@ -35,6 +30,12 @@ use warren_model::{
     dating::Steady,
 };
 
+use self::shares::Measure;
+pub(crate) use self::{
+    capacity::{DroppedValues, Storage},
+    comparing::Remembered,
+};
+pub(crate) use crate::Entry;
 use crate::{Early, limits, walk::Bookmark};
 
 /// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant must not change, because

@@ -12,7 +12,7 @@
 //! | `Busy` | like `NoHistory` | no | no |
 //!
 //! The columns are implemented in `confirmations/handover.rs`, `sending/receipts.rs` and
-//! `room_log/undelivered.rs` of `rooms/service`.
+//! `room_log/undelivered.rs` of `crates/rooms/src/service`.
 
 use std::io::ErrorKind;
 

@@ -5,8 +5,6 @@
 use std::time::Duration;
 
 use libp2p::PeerId;
-
-pub(crate) use crate::entry::RunId;
 use warren_gossip::internal::spans::{SequenceNumber, Spans};
 use warren_model::{
     Nick, Timestamp,
@@ -15,6 +13,7 @@ use warren_model::{
     dating::{Dating, Steady},
 };
 
+pub(crate) use crate::entry::RunId;
 use crate::{Entry, limits};
 
 /// This node's record of one run: the series of messages that an author numbers from 0 after a start.

@@ -13,13 +13,12 @@ use std::{
 
 use libp2p::{PeerId, Stream};
 use smol::future;
-
-use self::rates::SyncRates;
-pub(crate) use crate::exchange::{Ended, Offer};
 use warren_base::timeout::io_timeout;
 use warren_model::{Room, room_members::HISTORY_PROTOCOL};
 use warren_net::internal::protocols::{Caller, Protocol, StreamEvent, Streams};
 
+use self::rates::SyncRates;
+pub(crate) use crate::exchange::{Ended, Offer};
 use crate::{
     exchange::{ask, ask_for_news, read, respond},
     limits,

@@ -26,7 +26,7 @@
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
 //!   bytes   endings = 17; // for kind 3, and the first message of a run: see `endings.rs`
-//!   fixed64 value_version = 18; // for kind 5, if it is retained: see `history/version.rs`
+//!   fixed64 value_version = 18; // for kind 5, if it is retained: see `version.rs`
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
@@ -34,8 +34,8 @@
 //!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each message was first published, as varints of ms since 1970
 //!   string  release = 25; // for kind 3 in a private room: the author's version of warren
 //!   uint64  backlog = 26; // likewise: the author's messages that no other member is known to have
-//!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `engine/pulse.rs`
-//!   optional bytes profile = 28; // for kind 3 in a private room: tags and jobs, see `model/profile.rs`
+//!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `crates/engine/src/pulse.rs`
+//!   optional bytes profile = 28; // for kind 3 in a private room: tags and jobs, see `profile.rs`
 //!   bytes   provenance = 31; // for kind 5 from a hub or a leaf: see `provenance.rs`
 //! }
 //! ```
@@ -56,10 +56,8 @@ pub mod links;
 pub mod marks;
 pub mod peek;
 
-pub use self::header::Header;
 use std::time::Duration;
 
-use crate::identity::decode_public;
 use libp2p::{
     Multiaddr, PeerId,
     identity::{Keypair, PublicKey, SigningError},
@@ -67,10 +65,12 @@ use libp2p::{
 use prost::Message as _;
 use warren_net::internal::limits::ADDRESS_BYTES;
 
+pub use self::header::Header;
 use crate::{
     Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
     batch::{Batch, Origin},
     dating::millis,
+    identity::decode_public,
     limits::{self, PRESENCE_ADDRESSES, TEXT_BYTES},
     signature, weak_key,
 };

@@ -11,14 +11,13 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::optional::Optional;
 use warren_net::internal::nat::report::{NatSummary, Reachability};
 
-use crate::{Message, Nick, Room, cursor::Step, features::PRIVATE};
-
 pub use self::{
     mail::{Direct, MailEvent, MailState},
     outbox::{OutboxMessage, OutboxState},
     route::Route,
     transfer::{Pace, Transfer, TransferState},
 };
+use crate::{Message, Nick, Room, cursor::Step, features::PRIVATE};
 /// An event of the node.
 #[derive(Clone, Debug)]
 pub enum Event {

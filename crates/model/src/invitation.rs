@@ -20,11 +20,10 @@ mod wrapped;
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_base::base64::{decode_url, encode_url};
 
 use self::secret::Secret;
 pub use self::wrapped::{Collector, is_filler};
-use warren_base::base64::{decode_url, encode_url};
-
 use crate::{
     NameError, Room, features, limits,
     redaction::excerpt,

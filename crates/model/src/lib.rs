@@ -62,6 +62,11 @@ mod version;
 mod weak_key;
 pub mod words;
 
+use std::{fmt, str::FromStr, sync::Arc};
+
+pub(crate) use warren_base::spelling::{is_invisible, unprintable};
+
+pub(crate) use self::message::links;
 pub use self::{
     content::{Content, Data, Pattern, Subject},
     invitation::{Collector, Invitation, InvitationError, is_filler, secret::Secret},
@@ -84,12 +89,6 @@ pub use self::{
     version::{CEILING, LATEST, Version},
     weak_key::is_weak,
 };
-
-use std::{fmt, str::FromStr, sync::Arc};
-
-pub(crate) use warren_base::spelling::{is_invisible, unprintable};
-
-pub(crate) use self::message::links;
 
 /// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control
 /// characters. It is the gossipsub topic.

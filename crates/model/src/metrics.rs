@@ -6,10 +6,10 @@ mod counts;
 mod payloads;
 pub(crate) mod stats;
 
-pub use self::{counts::*, payloads::PayloadLoss, stats::Stats};
-
 use warren_net::internal::outcomes::PunchCounter;
 pub(crate) use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome};
+
+pub use self::{counts::*, payloads::PayloadLoss, stats::Stats};
 
 /// The result of validating the first copy of a room's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

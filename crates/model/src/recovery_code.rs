@@ -15,14 +15,13 @@ mod scanner;
 use std::{fmt, str::FromStr};
 
 use data_encoding::BASE32HEX_NOPAD;
+use warren_base::hash::sha256_of_secret;
 use zeroize::Zeroizing;
 
 pub use self::{
     guard::{Channel, CodeGuard},
     scanner::{Head, Scanner},
 };
-use warren_base::hash::sha256_of_secret;
-
 use crate::code::{ALPHABET, GROUP};
 
 /// Size of the checksum.

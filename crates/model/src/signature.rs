@@ -48,11 +48,11 @@ fn digest(bytes: &[u8]) -> Message {
 
 #[cfg(test)]
 mod tests {
-    use crate::identity::from_seed;
     use proptest::{prelude::*, sample::Index, test_runner::RngSeed};
     use warren_net::internal::fuzzing;
 
     use super::*;
+    use crate::identity::from_seed;
 
     /// Otherwise a peer could make a second valid signature of a message.
     #[test]

@@ -1,6 +1,6 @@
 //! The permission for the devices of a network, such as `192.168.1.0/24` or `192.168.1.20:8000-8100`.
 //!
-//! This module only compares addresses and ports. `tunnels/lan.rs` excludes this machine's own addresses.
+//! This module only compares addresses and ports. `crates/tunnels/src/lan.rs` excludes this machine's own addresses.
 
 use std::{
     fmt,

@@ -32,6 +32,7 @@ use warren_model::{
 };
 use warren_rooms::limits::MQTT_STALE_AGE;
 
+pub(crate) use self::{catching_up::HistoryKind, mirroring::Mirror};
 use self::{
     catching_up::LogReading, commits::Commits, publishing::Uploads, system::SystemTopics,
     trimming::MemoryAllowance,
@@ -52,8 +53,6 @@ use crate::{
     subscriptions::SYSTEM,
     users::Users,
 };
-
-pub(crate) use self::{catching_up::HistoryKind, mirroring::Mirror};
 /// The rank that the room gives a message which was not published as retained. It is the highest rank, so
 /// that no retained message counts as a replacement of that message.
 const UNRETAINED_RANK: u64 = u64::MAX;

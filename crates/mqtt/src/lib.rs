@@ -60,7 +60,6 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-pub use self::stored::SessionFile;
 use warren_base::{
     delay::Delay,
     descriptors::Caller,
@@ -74,6 +73,7 @@ use warren_engine::{
 use warren_net::internal::transport::ServerConfig;
 use warren_tunnels::local_ports::GuardedSocket;
 
+pub use self::stored::SessionFile;
 use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
 };

@@ -14,6 +14,12 @@ use std::{collections::VecDeque, sync::Arc};
 
 use warren_engine::api::LargePayload;
 
+pub(crate) use self::{
+    changes::MessageIndices,
+    choosing::SendContext,
+    deferred::{Deferred, Identity, LogPosition, SeriesPosition, Source},
+    record::{put, put_value},
+};
 use crate::{
     Uptime,
     connection::Connection,
@@ -27,13 +33,6 @@ use crate::{
     publication::Publication,
     retained::Replays,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
-};
-
-pub(crate) use self::{
-    changes::MessageIndices,
-    choosing::SendContext,
-    deferred::{Deferred, Identity, LogPosition, SeriesPosition, Source},
-    record::{put, put_value},
 };
 /// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]

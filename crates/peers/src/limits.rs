@@ -1,13 +1,12 @@
 //! Limits on which peers the connection manager dials and keeps.
 
 use std::time::Duration;
-use warren_net::internal::discovery::kademlia::limits::DHT_RECORD_TTL;
 
 use warren_base::rate_limit::Rate;
 use warren_gossip::internal::limits::MESH;
 use warren_net::internal::{
     connections::limits::{CHECK_TIMEOUT, CONNECTIONS_LOW, ROOM_LINKS},
-    discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
+    discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES, DHT_RECORD_TTL},
     limits::PENDING_OUTBOUND,
 };
 

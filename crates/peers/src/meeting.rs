@@ -27,6 +27,13 @@ use std::{
 
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
+use warren_base::faults::{FaultList, Kind, faults};
+use warren_model::{Room, limits::RELATIONS, relation::Relation, room_members::RoomMembers};
+pub use warren_net::internal::discovery::mainline::Event;
+use warren_net::internal::{
+    discovery::mainline::{Mainline, Slot},
+    nat::hole_punch::udp::Nat,
+};
 
 use self::{
     obstacle::Obstacle,
@@ -37,14 +44,6 @@ pub use self::{
     obstacle::Trouble,
     peer_record::{AddressInfo, open_secret},
     schedule::{MeetingTarget, PunchRequest, Want},
-};
-use warren_base::faults::{FaultList, Kind, faults};
-use warren_model::room_members::RoomMembers;
-use warren_model::{Room, limits::RELATIONS, relation::Relation};
-pub use warren_net::internal::discovery::mainline::Event;
-use warren_net::internal::{
-    discovery::mainline::{Mainline, Slot},
-    nat::hole_punch::udp::Nat,
 };
 
 /// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.

@@ -17,15 +17,11 @@ mod pruner;
 pub(crate) mod settings;
 mod stalls;
 
-use crate::limits;
-use crate::network::Network;
 use std::{sync::Arc, time::Instant};
 
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 use smol::future;
-
-pub(crate) use self::settings::Settings;
 use warren_base::{logs, rate_limit::Bucket};
 use warren_model::{
     Room, features,
@@ -50,10 +46,12 @@ use warren_net::internal::{
     transport::{Carriers, Outbound, arrivals::Arrivals, egress, tcp},
 };
 
+pub(crate) use self::settings::Settings;
 use self::{
     candidates::{Candidates, ConnectionView},
     expected::{ExpectedBecause, ExpectedPeers},
 };
+use crate::{limits, network::Network};
 
 /// The connection manager.
 pub struct Connections {

@@ -22,12 +22,6 @@ use libp2p::{
     identity::{Keypair, PublicKey},
 };
 use prost::Message as _;
-use zeroize::Zeroizing;
-
-pub(crate) use self::amendment::Amendment;
-use self::forks::Fork;
-pub use self::forks::Hold;
-pub(crate) use self::{forks::NoticeBundle, keeper_list::SignedKeeperList};
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::link::Abridger;
 use warren_model::{
@@ -36,7 +30,11 @@ use warren_model::{
     invitation::secret::{RoomId, Ticket},
     roster_name::RosterName,
 };
+use zeroize::Zeroizing;
 
+use self::forks::Fork;
+pub use self::forks::Hold;
+pub(crate) use self::{amendment::Amendment, forks::NoticeBundle, keeper_list::SignedKeeperList};
 use crate::{
     Admission, FrameError, StoredKeys,
     boxes::BoxContent,

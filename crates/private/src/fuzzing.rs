@@ -3,10 +3,10 @@
 
 pub mod file;
 
-pub use crate::abridging::fuzzing as abridging;
 use prost::Message as _;
 use warren_model::{Timestamp, derivation::signer, recovery_code::RecoveryCode, roster_name::RosterName};
 
+pub use crate::abridging::fuzzing as abridging;
 use crate::{
     Access, Identity,
     access::NoticeBundle,

@@ -47,6 +47,7 @@ mod sightings;
 mod stored;
 mod stored_keys;
 
+pub(crate) use self::access::{Amendment, Denied, Update};
 pub use self::{
     access::{Access, Change, Hold, Opened, Source},
     admission::{Admission, invitation_id},
@@ -61,8 +62,6 @@ pub use self::{
     stored::{is_damaged, left_rooms},
     stored_keys::StoredKeys,
 };
-
-pub(crate) use self::access::{Amendment, Denied, Update};
 
 /// Returns the private rooms in a node's file that the identity `own` can open. For tests.
 #[cfg(any(test, feature = "testing"))]

@@ -26,8 +26,6 @@ use std::{
 
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
-
-pub use self::exchange::{Incoming, PROTOCOL};
 use warren_base::{backoff::Backoff, base64, logs, optional::next_if, store::StateFile};
 use warren_model::{
     InvitationError, Mask, Nick, Role, Room, Secret, Timestamp,
@@ -39,6 +37,7 @@ use warren_model::{
 };
 use warren_net::internal::protocols::{StreamEvent, Streams};
 
+pub use self::exchange::{Incoming, PROTOCOL};
 use self::{
     exchange::{Exchanged, Exchanges, Message, Question},
     key_file::KeyFile,

@@ -26,8 +26,6 @@ pub(crate) mod reserve;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::persistent::PersistentClock;
-
 use std::{
     net::IpAddr,
     time::{Duration, Instant, SystemTime},
@@ -41,6 +39,7 @@ use warren_model::{
     limits::{CLOCK_AHEAD, CLOCK_FOLLOWED},
 };
 
+pub(crate) use self::persistent::PersistentClock;
 use self::{
     neighbours::Neighbours,
     reserve::{Bound, Lead, Renewal, UpperBound},

@@ -2,7 +2,6 @@
 
 pub mod stored;
 
-pub use crate::outbox::fuzzing as outbox;
 use std::{
     sync::LazyLock,
     time::{Duration, Instant},
@@ -25,6 +24,7 @@ use warren_model::{
 use warren_net::internal::fuzzing::{key, parsed, peer};
 
 use crate::order::{Neighbours, Order};
+pub use crate::outbox::fuzzing as outbox;
 
 const START_MS: u64 = 1_790_000_000_000;
 

@@ -37,14 +37,6 @@ use std::{
 };
 
 use libp2p::PeerId;
-
-use self::{
-    listening::Listening,
-    round::Round,
-    sequence::{Sequence, SharedState},
-    waiting::Trigger,
-};
-pub(crate) use self::{round::Neighbours, stretches::NewsAnswer};
 use warren_base::flat::FlatMap;
 use warren_gossip::internal::spans::Spans;
 use warren_history::{
@@ -60,6 +52,13 @@ use warren_model::{
     limits::MEMBERS,
 };
 
+use self::{
+    listening::Listening,
+    round::Round,
+    sequence::{Sequence, SharedState},
+    waiting::Trigger,
+};
+pub(crate) use self::{round::Neighbours, stretches::NewsAnswer};
 use crate::{limits, overtaking::HeldMessages};
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
@@ -211,7 +210,7 @@ impl Order {
             // In a large room, old runs would push the runs that matter out of the ledger. So once the ledger
             // is half full, a goodbye counts only if this node or a reader would miss messages of its run.
             None => {
-                self.ledger.len() < RUNS / 2
+                self.ledger.run_count() < RUNS / 2
                     || self.first_needed_number(&MessageInfo::first_of(goodbye)) < u32::MAX
             }
         }

@@ -16,11 +16,10 @@ use std::{
 };
 
 use libp2p::PeerId;
-
-pub(crate) use self::echoes::Echoes;
 use warren_model::{Timestamp, limits::CLOCK_AHEAD};
 use warren_net::internal::shares;
 
+pub(crate) use self::echoes::Echoes;
 use self::traces::{HashedMap, Traces};
 use crate::limits;
 

@@ -51,9 +51,6 @@ use std::{
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
-
-pub use self::privacy::entry::Intent;
-pub use self::sending::{Arrival, Outcome, Progress};
 use warren_base::{
     logs,
     optional::{Optional, run_if},
@@ -84,6 +81,10 @@ use self::{
     sending::Sending,
     shared::Shared,
     stray_edits::StrayEdits,
+};
+pub use self::{
+    privacy::entry::Intent,
+    sending::{Arrival, Outcome, Progress},
 };
 use crate::{Settings, clock::PersistentClock, event_bus::EventBus, limits, order::Order, replay::Echoes};
 

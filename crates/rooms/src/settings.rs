@@ -1,4 +1,4 @@
-//! The settings of a node's rooms. `engine/node/rooms/settings.rs` derives them from the node's configuration.
+//! The settings of a node's rooms. `crates/engine/src/node/rooms/settings.rs` derives them from the node's configuration.
 
 use std::path::Path;
 

@@ -49,7 +49,7 @@ impl<'a> Download<'a> {
         self.writer.send(Kind::Abilities, &[])?;
         self.writer.send(kind, &flags)?;
         for file in missing {
-            cache.add(file, &mut |write| match self.reader.next()? {
+            cache.add(file, &mut |write| match self.reader.next_frame()? {
                 (Kind::FileData, piece) => write(piece),
                 (Kind::Compressed, piece) => {
                     write(&decompress_to_vec_with_limit(piece, PIECE_BYTES).map_err(|_| wire::violation())?)
@@ -67,6 +67,6 @@ impl<'a> Download<'a> {
             return Ok(());
         }
         self.writer.send(Kind::Received, &[])?;
-        if self.reader.next()?.0 == Kind::Confirmed { Ok(()) } else { Err(wire::violation()) }
+        if self.reader.next_frame()?.0 == Kind::Confirmed { Ok(()) } else { Err(wire::violation()) }
     }
 }

@@ -49,16 +49,6 @@ mod view;
 pub mod wire;
 mod workspace;
 
-pub use self::{
-    account::{Account, NOBODY, default_confined_user},
-    executable::Executable,
-    init::{INIT_ARGUMENT, InitCalls, own_program, run_init},
-    settings::RunnerSettings,
-    users::User,
-};
-
-use async_signal::{Signal as Caught, Signals};
-use futures::StreamExt;
 use std::{
     io::{self, Write},
     os::{
@@ -69,17 +59,24 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_signal::{Signal as Caught, Signals};
+use futures::StreamExt;
 use prost::Message;
 use rustix::{
     fs::inotify::{self, CreateFlags},
     process::Signal,
 };
 use smol::future::block_on;
-
 use warren_base::{files::os_text, mutex::Mutex, on_thread};
 use warren_model::{error_stream::print_error, limits::PEER_ID_CHARS, redaction::excerpt};
 
-use self::wire::{Exit, FrameReader, FrameWriter, Job, Kind};
+pub use self::{
+    account::{Account, NOBODY, default_confined_user},
+    executable::Executable,
+    init::{INIT_ARGUMENT, InitCalls, own_program, run_init},
+    settings::RunnerSettings,
+    users::User,
+};
 use self::{
     download::Download,
     init::Init,
@@ -88,6 +85,7 @@ use self::{
     report::{Report, Reporter},
     space::{HistoryLock, Reserve},
     streams::Streams,
+    wire::{Exit, FrameReader, FrameWriter, Job, Kind},
     workspace::Workspace,
 };
 
@@ -187,7 +185,7 @@ impl Runner {
                 self.trim_cache();
                 // The caller may be gone. If it is not, closing the socket now could discard the reason.
                 let _ = writer.send(Kind::Declined, e.to_string().as_bytes());
-                on_thread::detach(move || while reader.next().is_ok() {})?;
+                on_thread::detach(move || while reader.next_frame().is_ok() {})?;
                 return Err(e);
             }
         };
@@ -238,7 +236,7 @@ impl Runner {
         writer: &FrameWriter,
         settings: &RunnerSettings,
     ) -> io::Result<Started> {
-        let mut job = match reader.next()? {
+        let mut job = match reader.next_frame()? {
             (Kind::Job, payload) => Job::decode(payload).map_err(|_| wire::violation())?,
             _ => return Err(wire::violation()),
         };

@@ -90,7 +90,7 @@ fn listen(
     terminal: Option<&File>,
 ) {
     loop {
-        match reader.next() {
+        match reader.next_frame() {
             Ok((Kind::Input, piece)) => {
                 // The queue is closed if the program has closed its input, and never full within the window.
                 if pieces.try_send(piece.to_vec()).is_err_and(|e| e.is_full()) {

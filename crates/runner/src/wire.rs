@@ -320,7 +320,7 @@ pub fn open(socket: UnixStream) -> io::Result<(FrameReader, FrameWriter)> {
 
 impl FrameReader {
     /// Returns the next frame that is not a heartbeat.
-    pub fn next(&mut self) -> io::Result<(Kind, &[u8])> {
+    pub fn next_frame(&mut self) -> io::Result<(Kind, &[u8])> {
         loop {
             let mut head = [0; 5];
             self.socket.read_exact(&mut head).map_err(explain)?;
@@ -422,8 +422,8 @@ mod tests {
         let (ours, mut theirs) = UnixStream::pair().expect("sockets");
         let (mut reader, _writer) = open(ours).expect("a thread");
         theirs.write_all(b"\0\0\0\0\0\xc8\0\0\0\x01x\x09\0\0\0\x02hi\x09\xff\xff\xff\xff").expect("written");
-        assert_eq!(reader.next().expect("a frame"), (Kind::Output, &b"hi"[..]));
-        assert!(reader.next().is_err_and(|e| e.to_string().contains("protocol")));
+        assert_eq!(reader.next_frame().expect("a frame"), (Kind::Output, &b"hi"[..]));
+        assert!(reader.next_frame().is_err_and(|e| e.to_string().contains("protocol")));
     }
 
     #[test]

@@ -19,17 +19,15 @@ use std::{
 
 use libp2p::PeerId;
 use socket2::{Domain, Socket, Type};
-
-use crate::error::TunnelError;
-
-pub(crate) use self::connecting::{Target, on_other_loopback};
 use warren_model::{Port, features};
 use warren_net::internal::transport::Route;
 
+pub(crate) use self::connecting::{Target, on_other_loopback};
 use self::{connecting::Alternatives, datagrams::Flow};
 use crate::{
     channel::{Call, Calls, Failure, OpenChannel, Reason, Stage},
     duplex::Duplex,
+    error::TunnelError,
     limits::{self, TUNNEL_CALLS},
     refusal::refusal,
     session::{Channel, SendLog},

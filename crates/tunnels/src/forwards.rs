@@ -1,5 +1,5 @@
 //! The lasting forwards and proxies of a node: those of the configuration (`--forward`, `--socks`), and those that
-//! `warren forward --save` has stored. `settings/forwards.rs` has the format of their file.
+//! `warren forward --save` has stored. `forward_rule.rs` has the format of their file.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

@@ -27,6 +27,9 @@ use std::{
 };
 
 use socket2::Socket;
+use warren_base::{logs, optional::Optional};
+use warren_model::features::EXEC;
+use warren_net::internal::transport::readiness::PolledSocket;
 
 pub(crate) use self::socket_table::{canonical, user_of_client};
 use self::{
@@ -37,9 +40,6 @@ pub use self::{
     jobs::{RunningJob, expect_earlier_jobs},
     processes::JOB_INIT_ARGUMENT,
 };
-use warren_base::{logs, optional::Optional};
-use warren_model::features::EXEC;
-use warren_net::internal::transport::readiness::PolledSocket;
 
 /// Minimum interval between two log lines about the refusals of one port.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);

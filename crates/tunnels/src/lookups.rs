@@ -8,9 +8,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-
-use warren_base::files;
-use warren_base::timeout::timeout;
+use warren_base::{files, timeout::timeout};
 #[cfg(feature = "mdns")]
 use warren_net::internal::discovery::mdns::lookup as multicast;
 use warren_net::internal::{scope::Prefix, transport::dns};

@@ -18,8 +18,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use self::autoconfig::PATH;
-
 use std::{
     future::poll_fn,
     net::{IpAddr, SocketAddr},
@@ -40,6 +38,7 @@ use warren_base::{delay::Delay, timeout::timeout};
 use warren_model::Port;
 use warren_net::internal::transport::readiness::PolledSocket;
 
+pub use self::autoconfig::PATH;
 use self::socks::Code;
 use crate::{
     channel::{Failure, OpenChannel, Reason},

@@ -50,8 +50,9 @@ pub(crate) fn mainline_config(options: &NodeOptions) -> Result<MainlineConfig, C
 #[cfg(feature = "mainline")]
 #[cfg(test)]
 mod tests {
-    use super::*;
     use warren_engine::settings::mainline::MainlineConfig;
+
+    use super::*;
 
     fn of_nodes(values: &[&str]) -> Result<MainlineConfig, ConfigError> {
         let mainline_node = values.iter().map(|value| (*value).into()).collect();

@@ -27,11 +27,10 @@ mod table;
 mod usage;
 
 use tinyjson::JsonValue;
-
-pub(crate) use self::row::Row;
 use warren_engine::api::{Answer, Command, Handle, Refusal};
 use warren_model::{Content, Room, features, redaction::excerpt};
 
+pub(crate) use self::row::Row;
 use self::table::TABLE;
 use super::{
     display::View,

@@ -28,9 +28,6 @@ use std::{
 use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
-
-pub(crate) use self::clients::serve_client;
-pub(super) use self::clients::{refuse, serve_operator};
 use warren_base::{
     delay::Delay,
     descriptors::Caller,
@@ -44,6 +41,8 @@ use warren_engine::api::Handle;
 use warren_net::internal::transport::readiness::Polled;
 use warren_rooms::limits::MAX_CLIENTS;
 
+pub(crate) use self::clients::serve_client;
+pub(super) use self::clients::{refuse, serve_operator};
 use self::{clients::Clients, slots::Capacity};
 use super::limits;
 use crate::app::limits::CONTROL_LOCK_TRIES;

@@ -43,26 +43,6 @@ mod up;
 mod version;
 mod wake;
 
-pub(crate) use self::own_node::OwnNode;
-pub(crate) use self::pairing::{pair_own_node, pair_running_node};
-pub(crate) use self::{
-    ask::ask_peer,
-    forward::{forward_port, ssh_arguments},
-    orders::run as run_command,
-    page::print_page,
-    pubsub::send_to_room,
-    requests::answer_requests,
-    saved_forwards::manage_forwards,
-    subscriber::print_room,
-    up::{
-        down,
-        maintenance::{logs_command, restart},
-        up,
-    },
-    wake::wake_device,
-};
-pub(crate) use crate::app::spawn::Spawn;
-
 use std::{
     fs, io,
     os::{fd::AsFd, unix::fs::MetadataExt},
@@ -79,6 +59,24 @@ use warren_model::{
 };
 use warren_runner::User;
 
+pub(crate) use self::{
+    ask::ask_peer,
+    forward::{forward_port, ssh_arguments},
+    orders::run as run_command,
+    own_node::OwnNode,
+    page::print_page,
+    pairing::{pair_own_node, pair_running_node},
+    pubsub::send_to_room,
+    requests::answer_requests,
+    saved_forwards::manage_forwards,
+    subscriber::print_room,
+    up::{
+        down,
+        maintenance::{logs_command, restart},
+        up,
+    },
+    wake::wake_device,
+};
 use self::{
     client::{ControlClient, ReceivedLine},
     input::InputLines,
@@ -92,6 +90,7 @@ use super::{
     qr,
     text::one_line,
 };
+pub(crate) use crate::app::spawn::Spawn;
 use crate::app::{cli::Invite, standard_streams::write};
 
 /// An error with which a client subcommand exits.

@@ -8,14 +8,13 @@
 mod status;
 
 use tinyjson::JsonValue;
-
-pub(super) use self::status::status;
 use warren_model::{
     features::{self, Feature},
     leaf,
 };
 use warren_net::internal::nat::report::{Reachability, quic_addr};
 
+pub(super) use self::status::status;
 use super::{
     json::{self, Reading},
     local_time, mainline, qr, text,

@@ -23,13 +23,12 @@ use std::{
 use async_io::Async;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
-
-pub use self::message::take_request;
-pub(crate) use self::message::{Request, Response};
 use warren_base::{delay::Delay, descriptors::Caller, logs, task, timeout::timeout_or};
 use warren_net::internal::transport::tcp;
 use warren_tunnels::local_ports::GuardedSocket;
 
+pub use self::message::take_request;
+pub(crate) use self::message::{Request, Response};
 use super::limits;
 
 /// How long a request's head may take from its first byte to its last.

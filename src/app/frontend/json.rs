@@ -26,18 +26,6 @@ pub(super) mod value;
 use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
-use warren_private::PrivateError;
-use warren_rooms::RoomError;
-
-pub(super) use self::fields::{Fields, quote, value};
-pub(super) use self::lines::{encode_messages, messages_of, push_with_positions};
-pub(crate) use self::object::Object;
-pub(crate) use self::upgrade::{UpgradeLine, upgrade_answer};
-use self::value::string;
-pub(crate) use self::{
-    reading::{Reading, read},
-    upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
-};
 use warren_base::base64;
 use warren_engine::api::{Answer, DeviceRole, PeerInfo, Refusal, RoomLinks, Storage, describe_throttling};
 use warren_model::{
@@ -52,8 +40,19 @@ use warren_net::internal::nat::{
     report::{NatInfo, NatSummary, RouterReport, Support},
     uplink_report::UplinkInfo,
 };
-use warren_rooms::RoomInfo;
+use warren_private::PrivateError;
+use warren_rooms::{RoomError, RoomInfo};
 
+use self::value::string;
+pub(super) use self::{
+    fields::{Fields, quote, value},
+    lines::{encode_messages, messages_of, push_with_positions},
+};
+pub(crate) use self::{
+    object::Object,
+    reading::{Reading, read},
+    upgrade::{Upgrade, UpgradeLine, fleet_answer, scrape_target, upgrade_answer, upgraded},
+};
 use crate::app::nat_report::NatReport;
 
 /// The error for a line that is not a valid command.

@@ -14,12 +14,11 @@ mod tests;
 use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use smol::Executor;
-
-pub(crate) use self::fleet::serve_operator;
 use warren_base::{logs, timeout::timeout};
 use warren_engine::api::{Handle, Snapshot};
 use warren_model::features;
 
+pub(crate) use self::fleet::serve_operator;
 use super::{
     http::{HttpServer, Outcome, Request, Response},
     limits,

@@ -29,8 +29,15 @@ use std::{
 use async_channel::{Receiver, Sender};
 use futures::future::LocalBoxFuture;
 use smol::future;
+use warren_base::{delay::Delay, optional::run_if};
+use warren_engine::api::{Answer, ClientTask, Command, FileCommand, Handle, MailCommand, Refusal};
+use warren_model::{
+    Room,
+    features::{EDITOR, HAS_ATTACHING, PRIVATE, ROOMS},
+    limits::TEXT_BYTES,
+};
 use warren_private::PrivateError;
-use warren_rooms::RoomError;
+use warren_rooms::{EventReader, Item, RoomError};
 
 use self::{
     input::{Input, Source},
@@ -44,15 +51,6 @@ pub(crate) use self::{
     interactive::{Attached, forget_withdrawn, history_file, serve_attached},
     pipe::Pipe,
 };
-use warren_base::{delay::Delay, optional::run_if};
-use warren_engine::api::{Answer, ClientTask, Command, FileCommand, Handle, MailCommand, Refusal};
-use warren_model::{
-    Room,
-    features::{EDITOR, HAS_ATTACHING, PRIVATE, ROOMS},
-    limits::TEXT_BYTES,
-};
-use warren_rooms::{EventReader, Item};
-
 use super::{
     commands::{AnswerContext, UserCommand, chat},
     limits,

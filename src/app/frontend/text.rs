@@ -6,10 +6,11 @@
 
 use std::fmt::Display;
 
-use warren_model::label::{name, short};
-
 use warren_base::spelling::unprintable;
-use warren_model::scan;
+use warren_model::{
+    label::{name, short},
+    scan,
+};
 
 /// Formats a room's name, followed by whether the room is private if that is given. No name can imitate the
 /// suffix, since the suffix contains a space and a name cannot.

@@ -2,7 +2,7 @@
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries
 //! the JSON lines of the other frontends, one object per text frame. `Command::is_allowed_remotely` in
-//! `engine/api/command.rs` lists what a client may do. That is most of what the node's user can, so the
+//! `crates/engine/src/api/command.rs` lists what a client may do. That is most of what the node's user can, so the
 //! handshake requires a secret token, which is part of the page's URL. A browser must also send the page's
 //! own `Origin`, and no foreign `Host`, which guards against DNS rebinding. A client that sends the token as
 //! `Authorization`, which a page of another site cannot do, counts as a *program* and skips these two checks.
@@ -27,15 +27,14 @@ use std::{
 use async_channel::Sender;
 use sha1::{Digest, Sha1};
 use smol::Executor;
-
-// For `tests/fuzz`.
-#[cfg(any(test, feature = "internal"))]
-pub use self::socket::{Frames, Next};
 use warren_base::{base64, faults::FaultList, task};
 use warren_engine::{api::Handle, logs, settings::sites::WebHost};
 use warren_model::{event::WhoAmI, features};
 use warren_net::internal::transport::{handover::BEHIND_PROXY, handshakes::Handshakes};
 
+// For `tests/fuzz`.
+#[cfg(any(test, feature = "internal"))]
+pub use self::socket::{Frames, Next};
 use self::{sites::Sites, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},

@@ -40,7 +40,7 @@ pub(crate) fn raise_interrupt() {
 }
 
 /// Starts the command `words` in its own process group, with the given standard input and output. `variable`
-/// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `base/spawn.rs`.
+/// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `src/app/spawn.rs`.
 pub(crate) fn spawn(
     words: &[String],
     variable: &str,

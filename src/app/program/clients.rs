@@ -10,10 +10,6 @@
 use std::{env, io, net::Shutdown, os::unix::net::UnixStream, thread::JoinHandle, time::Instant};
 
 use smol::future;
-
-use crate::app::config::{config_of, mainline::mainline_config};
-
-pub(crate) use super::shared::SPAWN;
 use warren_base::{limits::CONTROL_LOCK, mutex::Mutex, on_thread};
 use warren_engine::{
     api::Handle,
@@ -29,6 +25,7 @@ use warren_model::{
 use warren_net::internal::transport::proxy::Proxy;
 use warren_tunnels::ports;
 
+pub(crate) use super::shared::SPAWN;
 use super::{
     Deadline, Fault, handle_signals,
     shared::{self, SharedNodeFiles},
@@ -36,6 +33,7 @@ use super::{
 use crate::{
     app::{
         cli,
+        config::{config_of, mainline::mainline_config},
         frontend::{
             control::{self, Control},
             ctl::{

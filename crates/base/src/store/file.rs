@@ -25,7 +25,7 @@ use crate::{
 const IS_LATER: &str = "is of a later warren, and is left alone; upgrade this one";
 
 /// A callback that gets the error of the latest write, or `None` if it succeeded. It must not block.
-type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
+pub type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 
 /// A future of the result of all writes that were queued before it was created.
 pub type Written = oneshot::Receiver<io::Result<()>>;

@@ -259,7 +259,7 @@ async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(RoomError::RecoveryCode.into());
     }
-    let mut scanner = Scanner::new();
+    let mut scanner = Scanner::default();
     // The scanner may detect a code at the very end only when a separator follows, so append a newline.
     for piece in bytes.chunks(PAYLOAD_PIECE_BYTES).chain([&b"\n"[..]]) {
         if !scanner.feed(piece, &[]).is_empty() {

@@ -65,6 +65,10 @@ impl LargePayload {
         self.pieces.id.size
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     pub(crate) fn is_encrypted(&self) -> bool {
         self.key.is_some()
     }

@@ -150,12 +150,12 @@ impl WhyRelayed {
 
 #[cfg(test)]
 mod tests {
-    use warren_net::internal::connections::table::{ConnectedPeer, Connection};
+    use std::time::Instant;
+
+    use libp2p::swarm::ConnectionId;
+    use warren_net::internal::connections::table::{ConnectedPeer, Connection, ConnectionTable};
 
     use super::*;
-    use libp2p::swarm::ConnectionId;
-    use std::time::Instant;
-    use warren_net::internal::connections::table::ConnectionTable;
 
     /// Adds a connection to the table, and returns its ID.
     fn connect(table: &mut ConnectionTable, peer: PeerId, number: usize, addr: &str) -> ConnectionId {

@@ -1,6 +1,6 @@
 //! Resolves a name to one of this hub's leaves.
 //!
-//! The directory reads the leaves through [`LeafList`], which `engine/leaves` implements.
+//! The directory reads the leaves through [`LeafList`], which `leaves` implements.
 
 use libp2p::PeerId;
 use warren_model::{Nick, PeerName, Room, leaf, limits::PEER_ID_END, roster_name::are_alike};

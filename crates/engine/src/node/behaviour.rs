@@ -13,7 +13,6 @@ use libp2p::{
     identity::Keypair,
     swarm::{ConnectionId, NetworkBehaviour, behaviour::toggle::Toggle},
 };
-
 use warren_gossip::internal as gossip;
 use warren_model::features;
 #[cfg(feature = "mdns")]

@@ -1,6 +1,6 @@
 //! Carries out `warren pair`, by which two nodes that share a short code become contacts.
 //!
-//! The protocol is in `engine/pairing.rs`. This module opens and closes pairings, suggests peers that may be
+//! The protocol is in `pairing.rs`. This module opens and closes pairings, suggests peers that may be
 //! the host, and stores the new contact with its permissions and its room.
 //!
 //! The meeting point of a pairing is the name under which the two ends find each other in Kademlia. A

@@ -32,6 +32,11 @@ mod storing;
 use std::time::{Instant, SystemTime};
 
 use libp2p::{PeerId, Swarm, identity::Keypair};
+use warren_base::{accounts::Account, memory, optional::Optional};
+use warren_gossip::internal as gossip;
+use warren_model::{Nick, features, room_members::RoomMembers};
+use warren_net::internal::protocols::Streams;
+use warren_rooms::{Context, EventBus, Rooms};
 
 use self::{devices::DeviceView, leaf_links::LeafLinks, monitoring::Readiness, payloads::LargePayloads};
 pub(super) use self::{
@@ -39,12 +44,6 @@ pub(super) use self::{
     membership::join_hint,
     pairing::PairedInvitation,
 };
-use warren_base::{accounts::Account, memory, optional::Optional};
-use warren_gossip::internal as gossip;
-use warren_model::{Nick, features, room_members::RoomMembers};
-use warren_net::internal::protocols::Streams;
-use warren_rooms::{Context, EventBus, Rooms};
-
 use super::{Api, StartFault, behaviour::Behaviour, contact_hooks::NoRooms, parts::Parts};
 use crate::{
     api::Handle,

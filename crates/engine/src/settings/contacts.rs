@@ -1,6 +1,6 @@
 //! The contacts and permissions ([`Permission`]s) that a node stores, and the format of their file.
 //!
-//! This module only converts between the list and its text. `engine/contacts.rs` changes the list and writes
+//! This module only converts between the list and its text. `contacts.rs` changes the list and writes
 //! it.
 //!
 //! ```text

@@ -5,8 +5,9 @@ pub mod access;
 
 use std::{net::SocketAddr, num::NonZeroU32};
 
-pub use self::access::*;
 use warren_model::Room;
+
+pub use self::access::*;
 
 /// The configuration of the MQTT server.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 //! so that a new link continues where the previous one has stopped. If messages may have been lost in
 //! between, as after a crash, the new link begins with a gap.
 //!
-//! `engine/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
+//! `crates/engine/src/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
 //! together with the messages.
 
 use warren_base::hash::sha256;

@@ -33,7 +33,7 @@ fn crowded() -> (Ledger, PeerId) {
 fn the_messages_of_forgotten_runs_are_below_the_floor_even_if_a_neighbour_got_them_a_moment_later() {
     let (mut ledger, author) = crowded();
     ledger.prune(&mut std::iter::empty(), false);
-    assert!(ledger.len() <= limits::RUNS);
+    assert!(ledger.run_count() <= limits::RUNS);
     for run in 1..=MANY {
         let id = (author_of(&author), run);
         match ledger.get(id) {

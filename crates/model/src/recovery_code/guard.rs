@@ -54,7 +54,7 @@ impl CodeGuard {
         if heads.is_empty() && text.len() < DIGITS {
             return false;
         }
-        let mut scanner = Scanner::new();
+        let mut scanner = Scanner::default();
         [text, b"\n"].iter().any(|bytes| !scanner.feed(bytes, heads).is_empty())
             || Self::is_note_with_code(&[text])
     }
@@ -80,7 +80,7 @@ impl CodeGuard {
             Some(at) => self.channels.remove(at),
             None => ChannelState {
                 channel,
-                scanner: Scanner::new(),
+                scanner: Scanner::default(),
                 expected_digits: 0,
                 rest_deadline: now,
                 is_in_capitals: false,

@@ -114,8 +114,8 @@ impl Head {
     }
 }
 
-impl Scanner {
-    pub fn new() -> Self {
+impl Default for Scanner {
+    fn default() -> Self {
         Scanner {
             ring: Zeroizing::new([0; RING]),
             position: 0,
@@ -127,7 +127,9 @@ impl Scanner {
             is_in_line: false,
         }
     }
+}
 
+impl Scanner {
     /// Returns the number of digits read so far.
     pub(super) fn position(&self) -> u64 {
         self.position
@@ -301,7 +303,7 @@ mod tests {
 
     /// How many passages in 10,000 lines get as far as the checksum.
     fn candidates(line: impl Fn(&mut Rng) -> Vec<u8>) -> usize {
-        let (mut rng, mut scanner, mut count) = (Rng::with_seed(1), Scanner::new(), 0);
+        let (mut rng, mut scanner, mut count) = (Rng::with_seed(1), Scanner::default(), 0);
         for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain(*b"\n")) {
             let fills_lines = byte == b'\n' && scanner.line_starts & FIRST_DIGIT_BIT != 0;
             let is_end = !byte.is_ascii_alphanumeric() && scanner.is_in_word || fills_lines;
@@ -349,7 +351,7 @@ mod tests {
                 format!("see {}\n{}\n{} there", &copied[..group], &copied[group..62], &copied[62..]);
             let utf16 = code.chars().flat_map(|c| [c, '\0']).collect();
             for text in [ragged, grouped.to_lowercase() + ", keep it", wrapped, utf16] {
-                let (mut scanner, text) = (Scanner::new(), format!("hello\n{text}\n"));
+                let (mut scanner, text) = (Scanner::default(), format!("hello\n{text}\n"));
                 assert!(
                     text.as_bytes().chunks(7).any(|piece| !scanner.feed(piece, &[]).is_empty()),
                     "{text}"
@@ -362,6 +364,6 @@ mod tests {
     fn a_code_of_a_known_room_is_found_by_its_beginning_even_within_a_word() {
         let code = code(&mut Rng::with_seed(3));
         let text = format!("x{}", code.to_string()[..14].replace('-', "").to_lowercase());
-        assert_eq!(Scanner::new().feed(text.as_bytes(), &[Head::of(&code.room)]), [1 + DIGITS as u64]);
+        assert_eq!(Scanner::default().feed(text.as_bytes(), &[Head::of(&code.room)]), [1 + DIGITS as u64]);
     }
 }

@@ -1,4 +1,4 @@
-//! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in
+//! The methods of the connection manager for `meeting`, which finds the address records of peers in
 //! the mainline DHT.
 //!
 //! The addresses in a peer's record may be those of a third party, so packets to them are rate-limited.

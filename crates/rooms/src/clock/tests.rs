@@ -2,9 +2,9 @@ use std::{
     net::Ipv4Addr,
     time::{Duration, UNIX_EPOCH},
 };
-use warren_model::limits::CLOCK_RESERVE;
 
 use proptest::prelude::*;
+use warren_model::limits::CLOCK_RESERVE;
 
 use super::*;
 

@@ -1,9 +1,9 @@
 //! What `tests/fuzz` puts into the small state files of rooms.
 
-pub use crate::outbox::fuzzing as outbox;
 use warren_base::{hash::sha256, protobuf::write_varints, store::StateFile, text_input};
 use warren_net::internal::fuzzing::{parsed, round_trip, texts};
 
+pub use crate::outbox::fuzzing as outbox;
 use crate::{clock::reserve, endings::Endings, known_names, muted};
 
 /// The files `private-rooms.names`, `muted` and `clock`.

@@ -1,5 +1,5 @@
 //! The rooms' side of the link between a hub and a leaf. Each end reads messages from its own log, and the
-//! other end publishes them as its own. `engine/leaves.rs` decides who is at the other end, and when messages
+//! other end publishes them as its own. `crates/engine/src/leaves.rs` decides who is at the other end, and when messages
 //! cross.
 //!
 //! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has acknowledged this
@@ -16,12 +16,6 @@ mod prefixes;
 use std::{collections::VecDeque, ops::Range};
 
 use async_channel::Receiver;
-
-use crate::{answer::RoomAnswer, error::RoomError};
-
-pub(super) use self::outbound::Outbound;
-pub use self::outbound::Read;
-pub use super::bridged_message::BridgedMessage;
 use warren_history::{Ledger, LinkProgress, NewValue, scope_hash};
 use warren_model::{
     Room,
@@ -32,11 +26,14 @@ use warren_model::{
     space::Cost,
 };
 
+pub(super) use self::outbound::Outbound;
+pub use self::outbound::Read;
+pub use super::bridged_message::BridgedMessage;
 use super::{
     sending::{Arrival, Outcome, Progress, Sending, swap_marks},
     shared::Shared,
 };
-use crate::limits;
+use crate::{answer::RoomAnswer, error::RoomError, limits};
 
 /// The other end of a link: a leaf of this node, or this node's hub.
 #[derive(Clone)]

@@ -10,8 +10,6 @@ mod fetched;
 use std::net::IpAddr;
 
 use libp2p::PeerId;
-
-pub(super) use self::fetched::Fetched;
 use warren_base::logs;
 use warren_gossip::internal::RawMessage;
 use warren_history::{Entry, limits::HISTORY_PACE};
@@ -24,6 +22,7 @@ use warren_model::{
 };
 use warren_private::Source;
 
+pub(super) use self::fetched::Fetched;
 use super::{Context, recovered::accept_replacements, retaining, shared::Shared};
 use crate::{
     limits, plain,

@@ -10,16 +10,15 @@ use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use libp2p::PeerId;
+use warren_gossip::internal::{Router, TopicId, spans::Span};
+use warren_model::{OfflineAfter, Room, limits::ROOMS};
+use warren_private::Source;
 
 use self::{own_status::OwnStatus, subscription::Subscription};
 pub(super) use self::{
     presence::{MissingMark, Neighbour, Presence},
     subscription::Codecs,
 };
-use warren_gossip::internal::{Router, TopicId, spans::Span};
-use warren_model::{OfflineAfter, Room, limits::ROOMS};
-use warren_private::Source;
-
 use crate::{limits, members::Members};
 
 /// The joined rooms, by name and in order.

@@ -29,19 +29,15 @@ mod visits;
 use std::{collections::VecDeque, time::Instant};
 
 use libp2p::{PeerId, identity::Keypair};
-use warren_private::PrivateError;
-
-use crate::error::RoomError;
-
-pub(crate) use self::roster_editor::RosterEditor;
 use warren_base::{logs, optional::Optional};
 use warren_gossip::internal::TopicId;
 use warren_model::{
     Nick, Pass, Room, event::Event, features, leaf::LeafRoom, room_members::RoomEvent, spelling,
 };
 use warren_net::internal::protocols::Streams;
-use warren_private::PrivateRooms;
+use warren_private::{PrivateError, PrivateRooms};
 
+pub(crate) use self::roster_editor::RosterEditor;
 use self::{admissions::Admissions, names::Names, visits::Visits};
 use super::{
     Context,
@@ -51,7 +47,7 @@ use super::{
     outlet::Outlet,
     privacy::{Privacy, entry::Intent},
 };
-use crate::{Settings, event_bus::EventBus, members::Members};
+use crate::{Settings, error::RoomError, event_bus::EventBus, members::Members};
 
 /// The rooms that this node is in, their members, and the rules for who may speak there.
 pub struct Membership {

@@ -25,6 +25,10 @@ use warren_model::{
 };
 
 use self::{backlog::Backlog, pages::Page};
+pub(super) use self::{
+    held::{AwaitedNews, offer_held},
+    retained::with_envelopes,
+};
 use super::{
     Context, Rooms,
     presentation::{present, present_new, presented_batch},
@@ -41,11 +45,6 @@ use crate::{
     filter::SubjectFilter,
     limits,
     start_point::{Start, StartPoint},
-};
-
-pub(super) use self::{
-    held::{AwaitedNews, offer_held},
-    retained::with_envelopes,
 };
 /// The pages, backlogs and pauses of the readers that cannot simply get each new batch.
 #[derive(Default)]
@@ -94,7 +93,7 @@ impl Rooms {
         let own_earlier_position = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != self.sending.next_place(&room).run && !start_point.is_native);
-        let has_messages_from_visit = was_visited && state.order.ledger.len() > 0;
+        let has_messages_from_visit = was_visited && state.order.ledger.run_count() > 0;
         let may_be_overtaken = own_earlier_position.is_some() || has_messages_from_visit;
         let may_yet_fetch = !state.order.is_settled() && shared.log.history().is_on();
         let mut walk = wants_retained.then(Walk::default);

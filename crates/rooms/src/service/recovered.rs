@@ -7,11 +7,11 @@ use libp2p::PeerId;
 use warren_base::logs;
 use warren_gossip::internal::message_id;
 use warren_history::{Entry, limits::BORROWED_TIME_LAG};
-use warren_model::event::Event;
 use warren_model::{
     Room,
     batch::{Batch, Origin},
     envelope::Header,
+    event::Event,
     metrics::Recall,
 };
 

@@ -16,9 +16,6 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
-
-use self::overdue::OverdueMembers;
-pub(super) use self::supply::run_errand;
 use warren_base::{flat::FlatMap, logs};
 use warren_gossip::internal::Router;
 use warren_history::{
@@ -35,6 +32,8 @@ use warren_net::internal::{
     protocols::{StreamEvent, Streams},
 };
 
+use self::overdue::OverdueMembers;
+pub(super) use self::supply::run_errand;
 use super::{Context, intake::Fetched, shared::Shared};
 use crate::{
     limits::{self, HISTORY_YOUNG},

@@ -1,5 +1,5 @@
 //! Accepts the messages that this node has fetched again because its disk has lost them, and makes readers wait for
-//! them. `history/database/losses.rs` decides which messages are lost, and where they belong.
+//! them. `crates/history/src/database/losses.rs` decides which messages are lost, and where they belong.
 
 use std::mem;
 

@@ -21,9 +21,6 @@ mod values;
 use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
-
-use self::{left::LeftRooms, store::Store};
-pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use warren_base::{
     accounts::Account,
     faults::{FaultList, Kind, faults},
@@ -46,6 +43,8 @@ use warren_model::{
     metrics::Recall,
 };
 
+use self::{left::LeftRooms, store::Store};
+pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use super::{
     Context, Rooms,
     clocks::Clocks,
@@ -539,7 +538,7 @@ impl RoomLog {
             let order = &mut state.order;
             // A disk that has failed learns from the runs which messages it has to fetch again.
             let waits_for_disk =
-                has_disk && archive.is_none() && order.ledger.len() * RUN_BYTES < budget_bytes / 2;
+                has_disk && archive.is_none() && order.ledger.run_count() * RUN_BYTES < budget_bytes / 2;
             if order.ledger.should_prune() && !waits_for_disk {
                 if let Some(archive) = &mut archive {
                     archive.flush(room, Some(&order.ledger));
@@ -552,7 +551,7 @@ impl RoomLog {
                     order.listening.forgotten_until = order.listening.forgotten_until.max(forgotten_until);
                 }
             }
-            surplus_runs += order.ledger.len().saturating_sub(RUNS);
+            surplus_runs += order.ledger.run_count().saturating_sub(RUNS);
         }
         // With a disk, the memory only caches messages, and the rest of the budget is reserved. The runs beyond
         // `RUNS` take their bytes from what remains, so that many authors cost no more than one.

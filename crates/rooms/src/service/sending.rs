@@ -16,15 +16,6 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::identity::Keypair;
 use smol::future;
-use warren_private::PrivateError;
-
-use self::staging::Staging;
-pub use self::staging::{Arrival, Outcome, Progress};
-pub(super) use self::{dispatch::NO_CLIENT, staging::swap_marks};
-use crate::{
-    answer::{RoomAnswer, RoomReply},
-    error::RoomError,
-};
 use warren_base::{flat::FlatMap, optional::Optional};
 use warren_gossip::internal::{
     limits::PUBLISH_PATIENCE,
@@ -39,7 +30,11 @@ use warren_model::{
     features, id_in_batch,
 };
 use warren_net::internal::protocols::Streams;
+use warren_private::PrivateError;
 
+use self::staging::Staging;
+pub use self::staging::{Arrival, Outcome, Progress};
+pub(super) use self::{dispatch::NO_CLIENT, staging::swap_marks};
 use super::{
     Context,
     publisher::{OpenBatch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
@@ -50,7 +45,9 @@ use super::{
 };
 use crate::{
     Settings,
+    answer::{RoomAnswer, RoomReply},
     endings::{self, Endings},
+    error::RoomError,
     limits::{self, SEND_MESSAGES_TIME},
     outbox::{self, Outbox},
     submission::{SendMode, Submission},

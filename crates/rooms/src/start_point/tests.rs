@@ -1,5 +1,6 @@
-use super::*;
 use warren_gossip::internal::spans::SequenceNumber;
+
+use super::*;
 
 const NOON: i64 = 1_800_000_000_000;
 const HOUR: i64 = 3_600_000;

@@ -1,5 +1,5 @@
 //! Reads the architecture, the loader and the libraries of an ELF file. Architectures are spelled as in
-//! `engine/boards/architectures.rs`.
+//! `crates/engine/src/boards/architectures.rs`.
 
 use std::fs::File;
 

@@ -6,7 +6,6 @@
 //!
 //! A *flow* is a channel that carries datagrams.
 
-use super::Reply;
 use std::{
     io::{self, Read},
     task::{Context, Poll, ready},
@@ -15,7 +14,7 @@ use std::{
 
 use rustix::net::RecvFlags;
 
-use super::{PollResources, TunnelEnd};
+use super::{PollResources, Reply, TunnelEnd};
 use crate::{
     channel::Reason,
     limits::PORT_SENDERS,

@@ -1,6 +1,6 @@
 //! The local port of one lasting forward or proxy.
 //!
-//! A forwarded port yields a request for a channel for each new client, which `tunnels/service.rs` opens. A proxy
+//! A forwarded port yields a request for a channel for each new client, which `service.rs` opens. A proxy
 //! asks for its channels as a frontend does.
 
 use std::{

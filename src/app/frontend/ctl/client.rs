@@ -23,8 +23,6 @@ use rustix::{
 };
 use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
-
-pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
 use warren_base::limits::CONTROL_LOCK;
 use warren_model::{
     PeerName, Room,
@@ -36,6 +34,7 @@ use warren_model::{
 use warren_runner::passing;
 use warren_tunnels::{Service, limits::TUNNEL_READ_BYTES};
 
+pub(in crate::app::frontend) use self::throttling::ThrottlingWatch;
 use super::{CtlError, RefusedCommand, limits, version};
 use crate::app::{
     frontend::{

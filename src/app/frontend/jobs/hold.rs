@@ -27,11 +27,10 @@ use async_signal::{Signal as Caught, Signals};
 use futures::StreamExt;
 use rustix::process::{self, Signal};
 use smol::future::{self, block_on, or};
-
-pub use self::guard::{GUARD_ARGUMENT, GuardCalls, run_guard};
 use warren_base::on_thread;
 use warren_runner::{own_program, passing};
 
+pub use self::guard::{GUARD_ARGUMENT, GuardCalls, run_guard};
 use super::{
     WAS_INTERRUPTED,
     caller::{HOLD_VARIABLE, board_query, no_thread, notices, report, wait_reporter},

@@ -5,12 +5,11 @@ use std::{
     os::fd::AsFd,
     path::{self, PathBuf},
 };
-use warren_runner::INIT_ARGUMENT;
-use warren_tunnels::local_ports::JOB_INIT_ARGUMENT;
 
 use warren_base::files::os_text;
 use warren_model::{error_stream::print_error, spelling};
-use warren_runner::{Account, Runner, RunnerSettings, default_confined_user};
+use warren_runner::{Account, INIT_ARGUMENT, Runner, RunnerSettings, default_confined_user};
+use warren_tunnels::local_ports::JOB_INIT_ARGUMENT;
 
 use super::{
     dir_in_variable,

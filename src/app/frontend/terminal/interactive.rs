@@ -20,12 +20,6 @@ use std::{io, path::PathBuf};
 
 use async_channel::{Receiver, Sender};
 use smol::future;
-
-pub(crate) use self::{
-    attached::Attached,
-    history::{forget_withdrawn, history_file},
-    host::serve_attached,
-};
 use warren_engine::{
     api::{Command, Handle, MailCommand},
     logs,
@@ -33,6 +27,11 @@ use warren_engine::{
 use warren_model::event::Event;
 use warren_rooms::{EventReader, Item};
 
+pub(crate) use self::{
+    attached::Attached,
+    history::{forget_withdrawn, history_file},
+    host::serve_attached,
+};
 use self::{
     screen::{Screen, Typed},
     terminal::Terminal,

@@ -3,8 +3,10 @@
 use warren_base::store::Disk;
 
 use super::*;
-use crate::database::check_keep;
-use crate::ledger::{Counts, Ledger};
+use crate::{
+    database::check_keep,
+    ledger::{Counts, Ledger},
+};
 
 fn has_text(dir: &TestDir, text: &str) -> bool {
     contents(dir).iter().any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text))

@@ -7,9 +7,9 @@ use std::{
 };
 
 use warren_base::testing::effort;
+use warren_sim::seeds;
 
 use super::*;
-use warren_sim::seeds;
 
 /// It has the recovery code, and nobody removes it.
 const TRUSTEE: usize = 3;

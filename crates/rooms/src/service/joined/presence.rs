@@ -3,7 +3,7 @@
 //! A member has a pulse if both it and this node run with `--offline-after`, and so use heartbeats.
 //!
 //! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the
-//! resulting changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no
+//! resulting changes. `members/suspicion.rs` decides when a silent member is gone. This module does no
 //! I/O.
 
 use std::time::{Duration, Instant};

@@ -5,6 +5,7 @@
 //! A room opens when this node gets access to it, and closes when the node loses that access.
 
 use std::time::{Duration, Instant};
+use warren_base::store::Waiter;
 
 use libp2p::PeerId;
 use warren_base::logs;
@@ -151,7 +152,7 @@ impl Membership {
     }
 
     /// Calls `done` once the file of private rooms is written, with the reason if that has failed.
-    pub fn when_stored(&mut self, done: Box<dyn FnOnce(Option<&str>) + Send>) {
+    pub fn when_stored(&mut self, done: Waiter) {
         self.privacy.save_names();
         match self.privacy.private_rooms.store() {
             Some(file) => file.when_written(done),

@@ -123,7 +123,7 @@ fn beside_a_disk_the_runs_of_new_identities_take_their_memory_from_the_cache() {
             shared.log.push(&room(), batch, true, &shared.clocks);
             assert_eq!(take_appended(shared).len(), 1);
             shared.log.prune_ledgers();
-            let runs = shared.log.logged(&room()).expect("it is joined").order.ledger.len();
+            let runs = shared.log.logged(&room()).expect("it is joined").order.ledger.run_count();
             let bytes = shared.log.history_bytes() + runs.saturating_sub(RUNS) * RUN_BYTES;
             assert!(bytes < CACHE_BYTES / 8 * 9, "{bytes} bytes after {nth} identities");
         }

@@ -17,8 +17,6 @@ use std::{
 };
 
 use prost::Message;
-
-pub(super) use self::contents::{Source, Uploads};
 use warren_base::files::os_text;
 use warren_runner::{
     Executable,
@@ -26,6 +24,7 @@ use warren_runner::{
     wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
 };
 
+pub(super) use self::contents::{Source, Uploads};
 use self::{contents::Contents, libraries::Libraries};
 use super::{environment, notices, terminal};
 use crate::app::{

@@ -122,7 +122,7 @@ impl<'a> Session<'a> {
         // The input's thread adds an entry for each piece, and so blocks while the window is full.
         let (window, pieces_in_flight): (_, Receiver<()>) = async_channel::bounded(INPUT_WINDOW);
         loop {
-            let (kind, payload) = reader.next()?;
+            let (kind, payload) = reader.next_frame()?;
             let text = || String::from_utf8_lossy(payload).into_owned();
             match (kind, self.stage == Stage::Started) {
                 (Kind::Abilities, false) => self.has_abilities = true,

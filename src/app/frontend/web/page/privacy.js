@@ -1,5 +1,5 @@
 // What keeps private things private on both pages: the node's, and the browser peer's, which bundles this file.
-// src/base/model/invitation.rs and invitation/secret.rs specify invitations.
+// crates/model/src/invitation.rs and crates/model/src/invitation/secret.rs specify invitations.
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
 const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
@@ -17,7 +17,7 @@ const ENCODED = /warren(?:%(?:25)*3a|:(?=[^?:]*%3f(?:p(?:[%&#=]|$)|[am](?:%3d|=)
 const ENCODINGS = 3;
 
 /**
- * A text whose invitation has lost the percent-encoding and the slashes of a URL: src/base/model/invitation/url.rs.
+ * A text whose invitation has lost the percent-encoding and the slashes of a URL: crates/model/src/invitation/url.rs.
  * @param {string} text
  */
 function withoutUrl(text) {
@@ -82,7 +82,7 @@ export function refusal(text, isConfirmed) {
 }
 
 /**
- * Whether the check character of a pairing code is right: src/base/model/code.rs.
+ * Whether the check character of a pairing code is right: crates/model/src/code.rs.
  * @param {string} word
  */
 const isPairingCode = (word) => [...word.toUpperCase().replaceAll("-", "")]
