@@ -3,6 +3,7 @@
 mod addresses;
 mod removals;
 mod retained;
+mod rosters;
 mod strangers;
 
 use std::fs;

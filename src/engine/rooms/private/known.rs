@@ -99,7 +99,8 @@ pub(super) struct ClosedRoom {
     /// The room as this node could last read it. A merge or a recovery may admit the node again.
     pub(super) former: Option<Box<Access>>,
     /// The notice that has shut this node out. It is passed on, since the owner that issued it may have lost
-    /// it before a member got it.
+    /// it before a member got it. A later one under the same owners' key does not replace it: that one may
+    /// lack the removal, which a merge of `former` would then undo.
     pub(super) notice: Option<Arc<[u8]>>,
     pub(super) owner_wait: OwnerWait,
 }
@@ -324,12 +325,19 @@ impl KnownRoom {
         }
     }
 
-    /// Returns the latest notice that this node has.
+    /// Returns the current notice, or for a closed room the one that has shut this node out.
     pub(super) fn notice(&self) -> Option<&Arc<[u8]>> {
         match &self.status {
             RoomStatus::Open(access) => Some(access.notice()),
             RoomStatus::Closed(closed) => closed.notice.as_ref(),
         }
+    }
+
+    /// Returns the last notice that has admitted this node, if the node is shut out now. An owner that has lost
+    /// that notice admits the node again by merging it.
+    pub(super) fn former_notice(&self) -> Option<&Arc<[u8]>> {
+        let RoomStatus::Closed(closed) = &self.status else { return None };
+        Some(closed.former.as_ref()?.notice())
     }
 
     /// Returns the revision of the current notice, or for a closed room that of the notice that refuses this

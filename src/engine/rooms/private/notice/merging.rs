@@ -18,10 +18,20 @@ impl State {
         // that age that this state lacks may have been removed and then dropped, so it is not added.
         let forgotten_until = self.forgotten_until;
         for other in &fork.members {
-            match self.entry_mut(&other.peer) {
-                Some(member) => member.merge(other),
-                None if other.changed_at > forgotten_until => self.set_member(other.clone()),
-                None => {}
+            if let Some(member) = self.entry_mut(&other.peer) {
+                member.merge(other);
+                continue;
+            }
+            // An invitation that this state has dropped was closed before the fork listed the member.
+            let is_used = |invitation: &&InvitationEntry| invitation.number() == other.invitation_number;
+            let is_invitation_dropped = self.invitations.iter().find(is_used).is_none()
+                && fork
+                    .invitations
+                    .iter()
+                    .find(is_used)
+                    .is_some_and(|used| used.changed_at <= forgotten_until);
+            if other.changed_at > forgotten_until && (other.is_removed || !is_invitation_dropped) {
+                self.set_member(other.clone());
             }
         }
         for other in fork.invitations.iter().filter(|other| other.changed_at > forgotten_until) {

@@ -11,6 +11,9 @@
 //!
 //! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
 //!
+//! An owner may have lost notices in a restore. So it also has a caller that is behind or shut out push what it
+//! has, and merges that as a fork.
+//!
 //! The answer and the push also carry the admissions of peers that no notice lists. The request only says
 //! that there are some, since it may go to a stranger.
 //!
@@ -116,6 +119,8 @@ pub(super) struct Question {
     notice: Option<Arc<[u8]>>,
     lineage: Vec<u8>,
     forks: Vec<Vec<u8>>,
+    /// See [`KnownRoom::former_notice`].
+    former_notice: Option<Arc<[u8]>>,
     admissions: Vec<ShownAdmission>,
 }
 
@@ -143,7 +148,7 @@ pub(crate) struct Message {
     sender: Vec<u8>,
     /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
-    notice: Vec<u8>,
+    pub(super) notice: Vec<u8>,
     /// A signature that shows that the sender has the room's present key, or is a keeper. See
     /// [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
@@ -151,7 +156,8 @@ pub(crate) struct Message {
     /// Whether the caller is a member page with a fork. See [`Self::offers_fork`].
     #[prost(bool, tag = "8")]
     has_fork: bool,
-    /// The notice of one fork, in the answer of a member page that no owner has listed.
+    /// The notice of one fork, in the answer of a member page that no owner has listed, or in the push of a
+    /// node that is shut out.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) offered_fork: Vec<u8>,
     /// Digest of the sender's lineage and forks.
@@ -374,6 +380,11 @@ impl Reply {
             answer.lineage = access.encode_lineage();
             answer.forks = pick_forks_for(access, peer);
         }
+        let is_unknown_and_shut_out = request.proof.is_empty() && !access.has_entry_for(peer);
+        if access.is_owner() && (request.revision() < answer.revision() || is_unknown_and_shut_out) {
+            // No node has a digest of this length, so a caller of any release pushes its notice.
+            answer.digest.push(0);
+        }
         Some(Reply { room, answer })
     }
 }
@@ -399,7 +410,9 @@ impl Question {
         let notice = known.notice().cloned();
         let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
         let forks = access.map(|access| pick_forks_for(access, &peer)).unwrap_or_default();
-        Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks, admissions })
+        let former_notice = known.former_notice().cloned();
+        let room = name.clone();
+        Some(Question { peer, room, request, answer_hash, notice, lineage, forks, former_notice, admissions })
     }
 
     /// Checks an answer. Returns the push, if the responder needs this node's notice or admissions.
@@ -423,6 +436,7 @@ impl Question {
         if answer.has_other_digest_than(&self.request) {
             push.lineage = self.lineage.clone();
             push.forks = self.forks.clone();
+            push.offered_fork = self.former_notice.as_deref().unwrap_or_default().into();
         }
         Ok(Some(push))
     }

@@ -75,6 +75,11 @@ impl PrivateRooms {
         if let Some(bundle) = push.notice_bundle(peer) {
             self.on_notice(peer, &name, bundle, now);
         }
+        if self.get(&name).is_some_and(Access::is_owner) {
+            // The notice comes first, since it may remove a device that the offered fork lists.
+            self.on_offered_fork(&name, &push.notice);
+            self.on_offered_fork(&name, &push.offered_fork);
+        }
         self.on_admissions(peer, &name, &push.admissions);
     }
 
@@ -96,17 +101,23 @@ impl PrivateRooms {
             }
             self.on_admissions(peer, name, &answer.admissions);
             self.record_exchange_sighting(name, peer, &answer);
-            if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
-                && !answer.offered_fork.is_empty()
-            {
-                access.add_offered_fork(&answer.offered_fork, &self.own);
-                // As an owner, this node now has to merge the fork into a new notice.
-                self.needs_amendment |= access.has_changes_to_issue();
-            }
+            self.on_offered_fork(name, &answer.offered_fork);
             self.on_proof(peer, name, &answer.proof, now);
             if let Some(KnownRoom { proven: Some(proven), .. }) = self.rooms.get_mut(name) {
                 proven.answered.push(*peer);
             }
+        }
+    }
+
+    /// Keeps a notice as a fork, if it has something that the current one lacks.
+    fn on_offered_fork(&mut self, name: &Room, notice: &[u8]) {
+        if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
+            && !notice.is_empty()
+            && *notice != **access.notice()
+        {
+            access.add_offered_fork(notice, &self.own);
+            // As an owner, this node now has to merge the fork into a new notice.
+            self.needs_amendment |= access.has_changes_to_issue();
         }
     }
 

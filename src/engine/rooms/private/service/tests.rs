@@ -4,6 +4,7 @@ mod codes;
 mod family;
 mod forger;
 mod forgeries;
+mod restores;
 mod returning;
 mod stories;
 mod terms;

@@ -144,9 +144,11 @@ impl ClosedRoom {
                 // The notice shuts this node out again, and there is no new invitation to try.
                 (Err(_), Some(notice)) if !is_invited => {
                     let closed = ClosedRoom::shut_out_by(former, notice);
+                    if self.notice.is_none() || !self.secret.is_of(&notice.owners_key) {
+                        self.notice = Some(bundle.notice.into());
+                    }
                     self.secret = closed.secret;
                     self.refused_revision = closed.refused_revision;
-                    self.notice = Some(bundle.notice.into());
                     return Err(Denied::NotInvited);
                 }
                 // The former lineage includes the invitation's key, so its refusal is final: it knows all
