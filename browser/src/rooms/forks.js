@@ -84,8 +84,11 @@ function merge(roster, fork) {
   const { members, invitations, forgotten } = roster;
   for (const other of fork.members) {
     const member = entryOf(roster, other.peer);
+    const isUsed = (/** @type {{ key: Uint8Array }} */ { key }) => numberOf(key) === other.via;
+    // An invitation that this roster has dropped was closed before the fork listed the member.
+    const isDropped = !invitations.some(isUsed) && fork.invitations.some((used) => isUsed(used) && used.changed <= forgotten);
     if (member) mergeMember(member, other);
-    else if (other.changed > forgotten) members.push({ ...other });
+    else if (other.changed > forgotten && (other.isRemoved || !isDropped)) members.push({ ...other });
   }
   for (const other of fork.invitations) {
     if (other.changed > forgotten && !invitations.some(({ key }) => equal(key, other.key))) invitations.push({ ...other });
