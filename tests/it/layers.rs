@@ -380,7 +380,8 @@ fn use_tree<'a>(
 
 /// A path into another crate ends up below the module itself, where it does no harm.
 fn absolute(module: &Path, path: &[&str]) -> Path {
-    let mut target = module.clone();
+    let is_of_other_crate = path.first().is_some_and(|name| name.starts_with("warren_"));
+    let mut target = if is_of_other_crate { Path::new() } else { module.clone() };
     for name in path {
         match *name {
             "crate" => target.truncate(1),

@@ -6,8 +6,6 @@
 //!
 //! **This crate has no API of its own.** Any release may change what `warren` does not re-export.
 #![forbid(unsafe_code)]
-// Only the full build checks for unused code, because a smaller build leaves some shared code unused.
-#![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
 
 pub mod abridging;
 pub mod batch;

@@ -18,8 +18,6 @@
 //!
 //! **This crate has no API of its own.** Any release may change it.
 #![forbid(unsafe_code)]
-// Only the full build checks for unused code, because a smaller build leaves some shared code unused.
-#![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
 
 mod abridging;
 mod access;
