@@ -28,7 +28,7 @@ use warren_base::{
     store::Watch, task, timeout::timeout,
 };
 use warren_engine::{
-    api::{Command, Handle},
+    api::{Authority, Command, Handle},
     limits::{GOODBYE, KEY_LOCK_OF_CLIENT},
     logs::{self, LogConfig},
     node::{Node, StartFault},
@@ -508,19 +508,19 @@ fn spawn_web(
 /// Returns the handle for the node's web page, restricted to the permissions of the page's access token. A
 /// token that an older version has created keeps the fewer permissions that it had then.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
-    let has_grants = config.source.has_web_grants;
-    let handle = handle.clone().with_may_grant(has_grants);
-    let Some(kept) = &config.kept else { return handle };
+    let may_grant = config.source.has_web_grants;
+    let page = |may_edit| handle.clone().with_authority(Authority::Page { may_grant, may_edit });
+    let Some(kept) = &config.kept else { return page(true) };
     let permissions = warren_engine::state_dir::load(kept);
-    let is_limited = permissions == TokenPermissions::Limited && !has_grants;
-    if is_limited {
+    if permissions == TokenPermissions::Limited && !may_grant {
         logs::warn!(
             "the page's token may be from an early version, so the page cannot pair, grant permissions or download files; for that, \
              delete '{}' and restart",
             kept.web_token.display()
         );
+        return handle.clone().with_authority(Authority::LimitedPage);
     }
-    handle.limited(is_limited).with_may_edit(permissions == TokenPermissions::Editing)
+    page(permissions == TokenPermissions::Editing)
 }
 
 /// Starts the MQTT server, if there is one.

@@ -8,6 +8,7 @@
 
 pub(crate) mod advice;
 mod attachments;
+mod authority;
 pub(crate) mod boards;
 mod broker;
 mod command;
@@ -52,13 +53,14 @@ use warren_base::{
 };
 use warren_model::{Nick, Room, event::Event, features, leaf::LeafRoom, space::BrokerStorage};
 use warren_rooms::{
-    EventBus, EventReader, ReviseAction, RoomError,
+    EventBus, EventReader,
     limits::{CONTROL_EVENT_BYTES, EVENT_BYTES},
 };
 
 use self::large::Prepared;
 pub use self::{
     advice::{Forwarding, NOTHING_TO_DO, Picture, remedy},
+    authority::Authority,
     boards::{
         BoardCommand, BoardEvent, Candidate, Candidates, Exclusion, Hold, HoldStatus, Presence, Scope,
         Suspect, Terms,
@@ -91,6 +93,7 @@ pub use self::{
     typed::{Joined, MainlineChoice, SentMessages},
 };
 pub(crate) use self::{
+    authority::Origin,
     command::{HAS_REMOVAL, Neglected},
     payload::Pieces,
     requests::Request,
@@ -111,15 +114,7 @@ pub struct Handle {
     changes: Arc<AtomicUsize>,
     /// The active faults. The list outlives the node.
     pub faults: FaultList,
-    /// Whether the client is an operator, which may do less than the web page.
-    is_operator: bool,
-    /// Whether the client is a web page that may pair and grant permissions.
-    may_grant: bool,
-    /// Whether the client's access is limited: it includes neither granting permissions nor downloading
-    /// files.
-    is_limited: bool,
-    /// Whether the client may edit, delete and unsend the node's messages.
-    may_edit: bool,
+    authority: Authority,
     /// Maximum size in bytes of a large payload that the node holds.
     max_large_payload_bytes: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
@@ -156,21 +151,12 @@ impl Handle {
                 event_bus,
                 changes,
                 faults: warren_model::redaction::fault_list(),
-                is_operator: false,
-                may_grant: false,
-                is_limited: false,
-                may_edit: true,
+                authority: Authority::Local,
                 max_large_payload_bytes: 0,
                 pages: Arc::default(),
             },
             inbox,
         )
-    }
-
-    /// If `is_limited`, the handle of a web page or an operator can neither grant permissions nor download
-    /// files.
-    pub fn limited(self, is_limited: bool) -> Self {
-        Handle { is_limited, ..self }
     }
 
     /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
@@ -254,21 +240,16 @@ impl Handle {
 }
 
 impl Handle {
-    /// Marks this handle and its clones as those of an operator on another machine.
-    pub fn for_operator(self) -> Self {
-        Handle { is_operator: true, may_edit: false, ..self }
+    /// Sets what the client of this handle and of its clones may do.
+    pub fn with_authority(self, authority: Authority) -> Self {
+        Handle { authority, ..self }
     }
 
-    /// Sets whether the client, a web page, may edit and delete the node's messages.
-    pub fn with_may_edit(self, may_edit: bool) -> Self {
-        Handle { may_edit, ..self }
-    }
-
-    /// Lets the client, a web page, pair and grant permissions if `may_grant` and the handle is not limited.
-    /// This never revokes that permission.
-    pub fn with_may_grant(self, may_grant: bool) -> Self {
-        let gains_permission = may_grant && !self.is_limited;
-        Handle { may_grant: self.may_grant || gains_permission, ..self }
+    /// Lets the client pair and grant permissions, if it is an [`Authority::Page`].
+    pub fn let_page_grant(&mut self) {
+        if let Authority::Page { may_grant, .. } = &mut self.authority {
+            *may_grant = true;
+        }
     }
 
     /// Sets whether new readers skip [`Event::History`], until their client chooses otherwise.
@@ -299,47 +280,29 @@ impl Handle {
 
     /// Queues a command and returns the receiver of its answer, so that a frontend can pipeline commands.
     /// Answers arrive in the order of the commands.
-    pub fn enqueue(
-        &self,
-        command: Command,
-    ) -> impl Future<Output = Result<Receiver<Result<Answer, Refusal>>, Refusal>> {
-        let is_remote = false;
-        self.enqueue_as(command, is_remote)
-    }
-
-    /// Like [`Self::enqueue`], for a frontend whose users may be on other machines. See [`Request::is_remote`].
-    pub async fn enqueue_as(
-        &self,
-        command: Command,
-        is_remote: bool,
-    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+    pub async fn enqueue(&self, command: Command) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
-        let prepared = match self.refusal_for(&command) {
-            Some(refusal) => Err(refusal),
+        let prepared = match self.authority.admit(&command) {
             // Some commands need slow work first, such as hashing a large payload. This client's task does
             // that work, so that the node is not blocked.
-            None if features::HAS_LARGE && command.needs_preparation() => {
-                self.prepare(command, mode, is_remote).await
+            Ok(origin) if features::HAS_LARGE && command.needs_preparation() => {
+                self.prepare(command, mode).await.map(|prepared| (prepared, origin))
             }
-            None => Ok(Prepared::Command(command)),
+            admitted => admitted.map(|origin| (Prepared::Command(command), origin)),
         };
         let client = self.requests.client();
         let queued = match prepared {
-            Ok(Prepared::Command(command)) => {
-                // A client that may grant permissions counts as local for the commands that grant them.
-                let counts_as_local = self.may_grant && command.changes_permissions();
-                let is_granting_page = is_remote && counts_as_local;
-                let is_remote = is_remote && !counts_as_local;
-                Queued::Command(Request { command, mode, answer, client, is_remote, is_granting_page })
+            Ok((Prepared::Command(command), origin)) => {
+                Queued::Command(Request { command, mode, answer, client, origin })
             }
-            // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
-            // the file operations that they may not use.
-            Ok(Prepared::Held(room, payload, data)) => {
+            Ok((Prepared::Held(room, payload, data), _)) => {
                 let send = PayloadCommand::Send(room, payload, data);
                 Queued::Internal(InternalRequest::LargePayload(send, mode, answer), client)
             }
-            Ok(Prepared::Answered(done)) => Queued::Internal(InternalRequest::Echo(done, answer), client),
+            Ok((Prepared::Answered(done), _)) => {
+                Queued::Internal(InternalRequest::Echo(done, answer), client)
+            }
             Err(refusal) => {
                 reply(&answer, Err(refusal));
                 return Ok(receiver);
@@ -347,29 +310,6 @@ impl Handle {
         };
         self.requests.push(queued).await?;
         Ok(receiver)
-    }
-
-    /// Returns a refusal if this client may not give a command that other remote clients may give.
-    fn refusal_for(&self, command: &Command) -> Option<Refusal> {
-        match command {
-            Command::Mainline(_) if features::MAINLINE.is_built && self.is_operator => {
-                Some(Refusal::Mainline(
-                    "operators cannot turn the mainline DHT on or off; do that on the node's machine",
-                ))
-            }
-            // A reply changes no existing message, so it needs no permission to edit.
-            Command::Revise(request) if matches!(request.action, ReviseAction::Reply(_)) => None,
-            Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
-                let why = if self.is_operator {
-                    "operators cannot edit or delete messages; do that on the node's machine"
-                } else {
-                    "this token predates editing, and cannot edit or delete messages; delete the file web-token, \
-                     restart the node, and open the URL that it logs"
-                };
-                Some(Refusal::from(RoomError::NotChangeable(why.into())))
-            }
-            _ => None,
-        }
     }
 }
 

@@ -37,12 +37,10 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
             }
             Service::Control => {
                 logs::info!("the operator {peer} controls this node");
-                // A limited handle cannot download files. The limit is lifted below if this operator may.
-                let handle = handle.clone().limited(true);
+                let handle = handle.clone();
                 Box::pin(async move {
                     let has_files = run_if(|| PAIRING.is_built, may_download(&handle, peer)).await;
-                    let handle = handle.clone().limited(has_files != Some(true));
-                    control::serve_operator(socket.into(), handle).await;
+                    control::serve_operator(socket.into(), handle, has_files == Some(true)).await;
                 })
             }
             _ => Box::pin(metrics::serve_operator(socket, handle.clone())),

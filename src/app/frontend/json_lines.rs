@@ -123,7 +123,7 @@ pub(crate) enum Carrier {
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
     Socket,
-    /// Like `Socket`, for the web page and for operators. They lack the permissions of the node's local user.
+    /// Like `Socket`, for the web page and for operators.
     Remote,
 }
 
@@ -267,7 +267,7 @@ async fn submit<'a>(
     let answer = match step {
         Step::Submit(Parsed { command, name, id, typed }) => {
             state.open_follows.fetch_add(usize::from(name == "follow"), Ordering::Relaxed);
-            let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
+            let answer = handle.enqueue(command).await;
             // Only a stopping node refuses commands. A closed channel makes the writer report that.
             QueuedAnswer::Awaited {
                 name,

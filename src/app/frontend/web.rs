@@ -256,13 +256,15 @@ impl Site {
         match accept(request) {
             Ok(response) => {
                 let slot = Slots::clone(slots);
-                let handle = handle.clone();
+                let mut handle = handle.clone();
                 let executor = executor.clone();
                 let upgrade: Upgrade = Box::new(move |stream, early| {
                     let is_local =
                         stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
                     // Only a local user's page may pair and grant permissions by default.
-                    let handle = handle.with_may_grant(is_local && trusts_loopback);
+                    if is_local && trusts_loopback {
+                        handle.let_page_grant();
+                    }
                     task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
                 });
                 Outcome::Upgrade(response, upgrade)

@@ -36,28 +36,12 @@ use crate::{
 };
 
 impl Handle {
-    /// Runs a [`ClientTask`], and returns what remains for the node to do. If `is_remote`, the client may not name
-    /// paths of this machine.
-    pub(super) fn run_client_task(
-        &self,
-        task: ClientTask,
-        is_remote: bool,
-    ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
+    /// Runs a [`ClientTask`], and returns what remains for the node to do.
+    pub(super) fn run_client_task(&self, task: ClientTask) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let answer = match task {
                 ClientTask::Download { .. } if !features::TRANSFERS.is_built => {
                     return Err(Refusal::LocalOnly);
-                }
-                // A limited client, which is a web page or an operator, may not download.
-                ClientTask::Download { .. } if self.is_limited => {
-                    let remedy = if self.is_operator {
-                        "run 'warren allow PEER operator'"
-                    } else {
-                        "delete the file web-token, and restart the node"
-                    };
-                    return Err(Refusal::File(format!(
-                        "no permission to download files; on the node's machine, {remedy}"
-                    )));
                 }
                 ClientTask::Download { transfer, offset } => {
                     let transfers = self.transfers().await?;
@@ -66,7 +50,6 @@ impl Handle {
                         .map_err(no_thread)??
                 }
                 ClientTask::Search(search) => self.search(search).await?,
-                _ if is_remote => return Err(Refusal::LocalOnly),
                 ClientTask::Attach { room, path, is_original } => {
                     // `hold_as_payload` below turns the file into a large payload that the node stores, and
                     // that is yet to be published.

@@ -243,6 +243,7 @@ impl Command {
         matches!(
             self,
             Command::Qr(_)
+                | Command::ClientTask(ClientTask::Download { .. } | ClientTask::Search(_))
                 | Command::Send { .. }
                 | Command::SendMessages { .. }
                 | Command::SendLarge { .. }

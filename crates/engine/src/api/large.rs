@@ -76,10 +76,9 @@ impl Handle {
         &self,
         command: Command,
         mode: SendMode,
-        is_remote: bool,
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         match command {
-            Command::ClientTask(task) => self.run_client_task(task, is_remote),
+            Command::ClientTask(task) => self.run_client_task(task),
             Command::Revise(request) => self.revise(request, mode),
             command => self.hold_as_payload(command),
         }

@@ -16,7 +16,7 @@ use async_channel::{Receiver, Sender};
 use warren_model::Room;
 use warren_rooms::{SendMode, Submission};
 
-use super::{AnswerSender, Command, PayloadCommand, Refusal, internal::InternalRequest, reply};
+use super::{AnswerSender, Command, Origin, PayloadCommand, Refusal, internal::InternalRequest, reply};
 
 /// An entry of the queue.
 #[derive(Debug)]
@@ -35,11 +35,7 @@ pub struct Request {
     pub answer: AnswerSender,
     /// The number of the client that has sent the command.
     pub client: u32,
-    /// Whether the command comes from the web page or from an operator. These clients can neither name a path
-    /// of this machine nor grant a permission.
-    pub is_remote: bool,
-    /// Whether the command comes from a page that may grant permissions, and is not `is_remote` for that reason.
-    pub(crate) is_granting_page: bool,
+    pub(crate) origin: Origin,
 }
 
 /// A client's end of the queue. Each clone gets a new client number.
@@ -120,8 +116,7 @@ impl RequestSender {
             mode,
             answer,
             client: self.client,
-            is_remote: false,
-            is_granting_page: false,
+            origin: Origin::Local,
         }))
     }
 

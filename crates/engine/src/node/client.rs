@@ -3,7 +3,7 @@
 use warren_model::features::Feature;
 use warren_rooms::SendMode;
 
-use crate::api::{Answer, AnswerSender, Command, Refusal, Request, reply};
+use crate::api::{Answer, AnswerSender, Command, Origin, Refusal, Request, reply};
 
 /// A client that waits for the answer to a command.
 pub(super) struct Client {
@@ -13,25 +13,10 @@ pub(super) struct Client {
     answer: AnswerSender,
 }
 
-/// Where a command comes from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
-    Local,
-    /// A page that may grant permissions, and so may remove an owner.
-    GrantingPage,
-    /// An operator, or any other page.
-    Remote,
-}
-
 impl Client {
     /// Splits a request into its command and its client.
     pub(super) fn of(request: Request) -> (Command, Client) {
-        let origin = match request {
-            Request { is_remote: true, .. } => Origin::Remote,
-            Request { is_granting_page: true, .. } => Origin::GrantingPage,
-            _ => Origin::Local,
-        };
-        let Request { command, mode, answer, client: number, .. } = request;
+        let Request { command, mode, answer, client: number, origin } = request;
         (command, Client { number, origin, mode, answer })
     }
 

@@ -18,13 +18,13 @@ use warren_tunnels::{Duplex, Failure, ForwardRule, Forwards, OpenChannel, Reason
 
 use super::{
     Node,
-    client::{Client, Origin, require},
+    client::{Client, require},
     context::Context,
     diagnosis, meeting,
     rooms::members,
 };
 use crate::api::{
-    Answer, AnswerSender, Command, ContactCommand, FileCommand, ForwardCommand, PeerInfo, Refusal, Request,
+    Answer, AnswerSender, Command, ContactCommand, ForwardCommand, Origin, PeerInfo, Refusal, Request,
     TunnelCommand,
     internal::{InternalRequest, StreamService},
     reply, reply_when_stored,
@@ -45,22 +45,14 @@ impl Node {
         }
     }
 
-    /// Fails if the web page or an operator gives a command that needs the permissions which the node's user has
-    /// on its machine.
+    /// Fails if the node's state forbids a command that `Authority::admit` has allowed the page or an operator.
     fn check_origin(&mut self, command: &Command, origin: Origin) -> Result<(), Refusal> {
-        match (origin, command) {
-            (Origin::Local, _) => Ok(()),
-            (Origin::Remote, Command::File(FileCommand::Send { .. }, _)) if features::HAS_LEASES => {
-                Err(Refusal::File(
-                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
-                ))
-            }
-            (Origin::Remote, _) if !command.is_allowed_remotely() => Err(Refusal::LocalOnly),
-            _ => self
-                .with_rooms(|rooms, node| rooms.client_refusal(command, origin, node))
-                .flatten()
-                .map_or(Ok(()), Err),
+        if origin == Origin::Local {
+            return Ok(());
         }
+        self.with_rooms(|rooms, node| rooms.client_refusal(command, origin, node))
+            .flatten()
+            .map_or(Ok(()), Err)
     }
 
     /// Passes a command to its handler.

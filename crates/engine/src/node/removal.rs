@@ -11,13 +11,9 @@ use warren_model::{PeerName, Room, Timestamp, features, removed::REMOVED_DEVICES
 use warren_private::PrivateError;
 use warren_rooms::RoomError;
 
-use super::{
-    Node,
-    client::{Client, Origin},
-    contact_hooks::ContactHooks,
-};
+use super::{Node, client::Client, contact_hooks::ContactHooks};
 use crate::api::{
-    Answer, HAS_REMOVAL, Refusal, after_writes, reply,
+    Answer, HAS_REMOVAL, Origin, Refusal, after_writes, reply,
     roster::{Removal, RemoveOptions},
 };
 

@@ -16,7 +16,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use smol::future;
 use socket2::SockRef;
 use warren_base::{delay::Delay, logs, mutex::Mutex};
-use warren_engine::api::Handle;
+use warren_engine::api::{Authority, Handle};
 use warren_model::features;
 use warren_net::internal::transport::readiness::Polled;
 use warren_rooms::limits::CONTROL_EVENT_BYTES;
@@ -282,8 +282,9 @@ pub(crate) async fn serve_client(stream: UnixStream, handle: Handle) {
 
 /// Serves an operator. An operator cannot upgrade, since it could then use this node's permissions at other
 /// nodes.
-pub(in crate::app::frontend) async fn serve_operator(stream: UnixStream, handle: Handle) {
-    serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
+pub(in crate::app::frontend) async fn serve_operator(stream: UnixStream, handle: Handle, may_download: bool) {
+    let handle = handle.with_authority(Authority::Operator { may_download });
+    serve_lines(stream, handle, None, Carrier::Remote).await;
 }
 
 /// Serves JSON lines until the client disconnects, upgrades or is refused, or the node stops. Returns the

@@ -1,7 +1,7 @@
 use warren_rooms::EventBus;
 
 use super::*;
-use crate::api::{Handle, Queued};
+use crate::api::{Authority, Handle, Origin, Queued};
 
 #[test]
 #[cfg(feature = "pairing")]
@@ -14,14 +14,20 @@ fn only_a_page_that_may_grant_pairs_as_the_user_does() {
         )
     };
     assert!(!Command::Pair(None).is_allowed_remotely());
-    for (may_grant, command, is_remote) in
-        [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
-    {
-        smol::block_on(handle.clone().with_may_grant(may_grant).enqueue_as(command, true)).expect("it runs");
-        let Some(Queued::Command(request)) = smol::block_on(inbox.requests.recv(false)) else {
-            panic!("no command")
-        };
-        assert_eq!(request.is_remote, is_remote);
+    for (may_grant, command, origin) in [
+        (false, Command::Pair(None), None),
+        (true, Command::Pair(None), Some(Origin::GrantingPage)),
+        (true, Command::Peers, Some(Origin::Remote)),
+        (true, reading(), None),
+    ] {
+        let page = handle.clone().with_authority(Authority::Page { may_grant, may_edit: true });
+        let answer = smol::block_on(page.enqueue(command)).expect("it runs");
+        assert_eq!(matches!(answer.try_recv(), Ok(Err(_))), origin.is_none());
+        let queued = inbox.requests.recv(false);
+        match smol::block_on(smol::future::poll_once(queued)).flatten() {
+            Some(Queued::Command(request)) => assert_eq!(Some(request.origin), origin),
+            _ => assert_eq!(origin, None),
+        }
     }
 }
 

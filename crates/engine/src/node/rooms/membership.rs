@@ -28,14 +28,14 @@ use super::{
 };
 use crate::{
     api::{
-        Answer, Refusal, reply, reply_when_stored,
+        Answer, Origin, Refusal, reply, reply_when_stored,
         roster::{IssuedInvitation, RosterChange},
     },
     leaves::hub_of,
     logs,
     node::{
         StartFault,
-        client::{Client, Origin, require},
+        client::{Client, require},
         nick_of,
         paired_rooms::Reply,
         parts::Parts,

@@ -6,8 +6,8 @@ use warren_model::{Permission, Role, Room, features, grantee::Grantee};
 
 use super::RoomServices;
 use crate::{
-    api::{Command, ContactCommand, Refusal, Visit, roster::RosterCommand},
-    node::{client::Origin, parts::Parts},
+    api::{Command, ContactCommand, Origin, Refusal, Visit, roster::RosterCommand},
+    node::parts::Parts,
 };
 
 const GRANTS_EXEC: &str =

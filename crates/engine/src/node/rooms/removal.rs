@@ -13,11 +13,11 @@ use warren_rooms::RoomError;
 use super::RoomServices;
 use crate::{
     api::{
-        Refusal,
+        Origin, Refusal,
         roster::{LeafState, OtherRoom, Removal, RemoveOptions, RosterAnswer, RosterChange},
     },
     directory::{Directory, leaves::FoundLeaf},
-    node::{client::Origin, parts::Parts},
+    node::parts::Parts,
 };
 
 /// Maximum number of memberships of removed devices that the fault names, so that it stays readable.

@@ -21,7 +21,7 @@ use warren_rooms::{CodeRequest, RoomError, Rooms};
 use super::{RoomServices, devices::sort_by_name, storing};
 use crate::{
     api::{
-        Answer, Refusal,
+        Answer, Origin, Refusal,
         devices::DeviceStatus,
         reply,
         roster::{
@@ -31,7 +31,7 @@ use crate::{
     },
     directory::{Directory, single_device},
     node::{
-        client::{Client, Origin, require},
+        client::{Client, require},
         contacts::Contacts,
         paired_rooms::Reply,
         parts::Parts,
