@@ -119,10 +119,12 @@ pub struct Context<'a> {
 
 /// An event of the rooms' own protocols, which [`Rooms::next`] returns and [`Rooms::on_stream`] handles.
 pub enum StreamResult {
-    /// An event of an exchange of histories, or a mere wake-up.
+    /// An event of an exchange of histories.
     History(Box<StreamEvent<ExchangeResult>>),
     /// An event of the protocol of private rooms.
     Private(Box<Incoming>),
+    /// The disk, the task of an exchange or the sending part has something to handle.
+    Woken,
 }
 
 impl Rooms {
@@ -294,12 +296,10 @@ impl Rooms {
                 self.sending.wait_for_event(),
             )
             .await;
-            // `StreamResult` is public and cannot get variants for these wake-ups, so `on_stream` and `poll`
-            // always check for their causes.
-            StreamEvent::Done(ExchangeResult::Nothing)
+            StreamResult::Woken
         };
-        let history = async { StreamResult::History(Box::new(future::or(exchanges.next(), woken).await)) };
-        future::or(history, private).await
+        let history = async { StreamResult::History(Box::new(exchanges.next().await)) };
+        future::or(future::or(history, woken), private).await
     }
 
     /// Handles an event that [`Self::next`] has returned.
@@ -320,6 +320,7 @@ impl Rooms {
             StreamResult::Private(event) => {
                 self.shared.membership.privacy_mut().private_rooms.on_stream(*event, self.shared.clocks.now())
             }
+            StreamResult::Woken => {}
         }
         self.route(cx);
     }
