@@ -19,7 +19,7 @@ use warren_engine::api::{Command, Handle, Joined, Refusal, RoomClient, SentMessa
 use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::{self as model, Content, Data, PeerName, Role, features, roster_name::RosterName};
 use warren_private::PrivateError;
-use warren_rooms::{Earlier, Paging, RoomError, SendMode, limits::BATCH_MESSAGES};
+use warren_rooms::{Earlier, IfAlone, Paging, RoomError, SendMode, limits::BATCH_MESSAGES};
 
 use super::{Error, Gap, Invitation, Message, Peer, Result, Start, Subscription, Warren, large, limits};
 
@@ -73,7 +73,7 @@ impl Room {
     /// [`Unsupported`](crate::ErrorKind::Unsupported).
     #[must_use]
     pub fn with_queue(mut self, is_on: bool) -> Self {
-        self.mode.is_queued = is_on;
+        self.mode = SendMode::queued_if(is_on);
         self
     }
 
@@ -341,7 +341,11 @@ impl Room {
     /// message for up to `PUBLISH_PATIENCE`. If less than that is left of `self.patience`, the mode tells the
     /// node not to wait for a peer that has just disconnected.
     fn mode_after(&self, waited: Duration) -> SendMode {
-        SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
+        let is_late = self.patience.saturating_sub(waited) < PUBLISH_PATIENCE;
+        match self.mode.if_alone {
+            IfAlone::Wait if is_late => SendMode { if_alone: IfAlone::Refuse, ..self.mode },
+            _ => self.mode,
+        }
     }
 
     fn add_unconfirmed(&self, sent: u32) {

@@ -23,7 +23,7 @@ use warren_model::{
     event::Event,
 };
 use warren_private::PrivateError;
-use warren_rooms::{EventReader, Item, LogPage, RoomError, SendMode, Start};
+use warren_rooms::{AnswerMode, EventReader, Item, LogPage, RoomError, SendMode, Start};
 
 use crate::{
     Uptime,
@@ -305,7 +305,9 @@ impl RoomLink {
                 && self.may_send_command(broker)
             {
                 let next = broker.outbox.next(broker.commits.latest_released());
-                let mode = SendMode { skips_sync: broker.outbox.may_skip_sync(), ..SendMode::default() };
+                let answer =
+                    if broker.outbox.may_skip_sync() { AnswerMode::Unsynced } else { AnswerMode::Full };
+                let mode = SendMode { answer, ..SendMode::default() };
                 self.enqueuing = next.map(|data| self.client.enqueue(Content::Data(data), mode));
             }
             let Some(Poll::Ready(answer)) =

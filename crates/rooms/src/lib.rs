@@ -70,5 +70,5 @@ pub use self::{
     },
     settings::Settings,
     start_point::Start,
-    submission::{SendMode, Submission},
+    submission::{AnswerMode, IfAlone, SendMode, Submission},
 };

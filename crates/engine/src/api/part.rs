@@ -1,6 +1,7 @@
 //! Commands that transfer a large payload in parts, for clients whose JSON lines cannot hold all of it.
 
 use warren_model::{Data, MessageRef, Room, large::Large};
+use warren_rooms::IfAlone;
 
 /// One step of uploading or reading a large payload. The client's connection handles it, and not the node.
 #[derive(Clone, Debug)]
@@ -23,10 +24,7 @@ pub struct Upload {
     pub media_type: String,
     /// The file name, which may be empty.
     pub name: String,
-    /// Whether the node accepts the message even without a receiver, as in `SendMode`.
-    pub is_queued: bool,
-    /// Whether the node skips waiting for a peer that has just disconnected, as in `SendMode`.
-    pub is_impatient: bool,
+    pub if_alone: IfAlone,
     /// The message to which this one replies.
     pub reply: Option<MessageRef>,
     /// Whether an attachment keeps the location in its metadata.

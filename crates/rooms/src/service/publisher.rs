@@ -34,7 +34,7 @@ use crate::{
     limits::{self, DELIVERY},
     plain::Signer,
     replay::Echoes,
-    submission::Submission,
+    submission::{SendMode, Submission},
 };
 
 /// An envelope states the age of its run if the age implied by its timestamp is wrong by more than this.
@@ -112,16 +112,7 @@ pub(super) struct Target<'a> {
 pub(super) struct OpenBatch {
     pub(super) room: Room,
     pub(super) client: u32,
-    /// Whether the messages are accepted even if no receiver is online. Members fetch them from the history
-    /// later.
-    pub(super) is_queued: bool,
-    /// Whether the messages fail at once instead of waiting for a peer that is expected back.
-    pub(super) is_impatient: bool,
-    pub(super) skips_sync: bool,
-    /// Whether the client wants no IDs in the answer.
-    pub(super) is_brief: bool,
-    /// Whether the client has sent the messages without waiting for the answer to its previous command.
-    pub(super) is_chained: bool,
+    pub(super) mode: SendMode,
     /// Whether the batch holds the message that the outbox is sending.
     pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
@@ -142,13 +133,13 @@ impl Drop for Publisher {
     /// Tells the client of a waiting batch which of its messages the node has sent before it stopped.
     fn drop(&mut self) {
         let Some(batch) = self.batch.take() else { return };
-        let OpenBatch { room, messages, answer, ids, is_brief, .. } = *batch;
+        let OpenBatch { room, messages, answer, ids, mode, .. } = *batch;
         for answer in messages.iter().filter_map(|(_, answer)| answer.as_ref()) {
             answer.send(Err(RoomError::Stopping));
         }
         if let Some(answer) = answer {
             let refusal = Some(Box::new(RoomError::Stopping));
-            answer.send(Ok(RoomAnswer::SentMessages { room, ids, refusal, is_brief }));
+            answer.send(Ok(RoomAnswer::SentMessages { room, ids, refusal, is_brief: mode.is_brief() }));
         }
     }
 }

@@ -50,7 +50,7 @@ use crate::{
     error::RoomError,
     limits::{self, SEND_MESSAGES_TIME},
     outbox::{self, Outbox},
-    submission::{SendMode, Submission},
+    submission::{AnswerMode, IfAlone, SendMode, Submission},
 };
 
 /// The state of all that this node publishes.
@@ -130,7 +130,7 @@ impl Sending {
             // A message with an answer of its own needs a refusal. This one makes its client try again.
             refuse_each(messages, &RoomError::NoPeers(room.clone()));
             let none =
-                RoomAnswer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
+                RoomAnswer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief() };
             return reply_if_asked(answer, Ok(none));
         }
         let mut refusal = None;
@@ -164,14 +164,11 @@ impl Sending {
                 }
             }
         }
+        let if_alone = if is_queued_for_hub(&room, shared) { IfAlone::Queue } else { mode.if_alone };
         let batch = OpenBatch {
-            is_queued: mode.is_queued || is_queued_for_hub(&room, shared),
             room,
             client,
-            is_impatient: mode.is_impatient,
-            skips_sync: mode.skips_sync,
-            is_brief: mode.is_brief,
-            is_chained: mode.is_chained,
+            mode: SendMode { if_alone, ..mode },
             is_from_outbox: false,
             began: shared.clocks.now(),
             ids: Vec::with_capacity(checked.len()),
@@ -253,9 +250,9 @@ impl Sending {
             // The batch is finished. If it had a message of the outbox that was not sent, that message waits
             // again.
             self.outbox.with(|outbox| outbox.cancel_current(shared.clocks.now()));
-            let OpenBatch { room, answer, ids, refusal, is_brief, .. } = *batch;
+            let OpenBatch { room, answer, ids, refusal, mode, .. } = *batch;
             let has_sent_nothing = ids.is_empty();
-            let result = Ok(RoomAnswer::SentMessages { room, ids, refusal, is_brief });
+            let result = Ok(RoomAnswer::SentMessages { room, ids, refusal, is_brief: mode.is_brief() });
             if has_sent_nothing {
                 reply_if_asked(answer, result);
             } else {
@@ -546,7 +543,7 @@ fn answer_sent_messages(batch: &mut OpenBatch, count: usize, envelope: MessageId
         let id = id_in_batch(envelope, index);
         let sent = || Ok(RoomAnswer::Sent { room: batch.room.clone(), id });
         match answer {
-            Some(answer) if batch.skips_sync => answer.send(sent()),
+            Some(answer) if batch.mode.answer == AnswerMode::Unsynced => answer.send(sent()),
             Some(_) => shared.log.answer_sent(answer, sent(), &shared.clocks),
             None => batch.ids.push(id),
         }
@@ -557,7 +554,7 @@ fn answer_sent_messages(batch: &mut OpenBatch, count: usize, envelope: MessageId
 /// refusal is returned, and ends the batch. Otherwise the later messages are still tried, since they may need
 /// no peer or less space. Chained ones must not overtake messages that are going to wait for a peer.
 fn refuse_envelope(batch: &mut OpenBatch, count: usize, refusal: RoomError) -> Result<(), RoomError> {
-    if batch.answer.is_some() || (batch.is_chained && matches!(refusal, RoomError::NoPeers(_))) {
+    if batch.answer.is_some() || (batch.mode.is_chained && matches!(refusal, RoomError::NoPeers(_))) {
         return Err(refusal);
     }
     refuse_each(batch.messages.drain(..count), &refusal);
@@ -574,7 +571,7 @@ fn refuse_each(messages: impl IntoIterator<Item = Submission>, refusal: &RoomErr
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_messages(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, RoomError> {
     let room = shared.membership.resolve_room(room)?;
-    if mode.is_queued {
+    if mode.is_queued() {
         shared.check_queue(&room).map_err(RoomError::NoQueue)?;
     }
     Ok(room)
@@ -608,8 +605,8 @@ fn handle_unsent(
     let room = &batch.room;
     // Queued messages and the messages of a series need no peer now: peers fetch them from the history, and
     // put them in order.
-    let wants_queue = may_queue(room, &outgoing, batch.is_queued, &error, shared, cx);
-    if !wants_queue && may_wait(&error, batch.is_impatient) && has_time_left {
+    let wants_queue = may_queue(room, &outgoing, batch.mode.is_queued(), &error, shared, cx);
+    if !wants_queue && may_wait(&error, batch.mode.if_alone) && has_time_left {
         batch.outgoing = Some(outgoing);
         return Ok(None);
     }
@@ -640,7 +637,7 @@ fn handle_unsent(
         shared.compare_room(room, shared.clocks.now() + HISTORY_PACE);
     }
     // The outbox has a copy of its own messages, so they need no tracking.
-    let is_tracked = wants_queue && batch.is_queued && !batch.is_from_outbox;
+    let is_tracked = wants_queue && batch.mode.is_queued() && !batch.is_from_outbox;
     accept_as_queued(room, is_tracked.then_some(batch.client), &outgoing, shared);
     Ok(Some(outgoing))
 }
@@ -687,11 +684,11 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
 }
 
 /// Whether a message that gossip has refused waits for another try: if the peers are busy, or if a member has
-/// just lost its connection and may be back soon (`Away`). An impatient client does not wait for that member.
-fn may_wait(error: &SendError, is_impatient: bool) -> bool {
+/// just lost its connection and may be back soon (`Away`). `if_alone` may forbid the latter.
+fn may_wait(error: &SendError, if_alone: IfAlone) -> bool {
     match error {
         SendError::Busy => true,
-        SendError::Away => !is_impatient,
+        SendError::Away => if_alone != IfAlone::Refuse,
         _ => false,
     }
 }

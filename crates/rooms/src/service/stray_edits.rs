@@ -167,7 +167,7 @@ impl StrayEdits {
         if let Some(change) = self.deletions.pop() {
             let room = change.envelope.room.clone();
             let messages = vec![(Content::Action(DELETION_TEXT.into()), None)];
-            let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
+            let mode = SendMode::queued_if(shared.check_queue(&room).is_ok());
             let draft = Some(Draft::Correction(Box::new(change)));
             sending.send_with_draft(Some(room), (messages, draft), mode, (NO_CLIENT, None), shared, cx);
         } else if let Search::Paused(task) = mem::replace(&mut self.search, Search::Reading) {

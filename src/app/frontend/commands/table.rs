@@ -8,7 +8,7 @@ use warren_model::{
     Content, Role,
     features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, ROOMS, TRANSFERS},
 };
-use warren_rooms::{Earlier, limits::HISTORY_SHOWN};
+use warren_rooms::{AnswerMode, Earlier, limits::HISTORY_SHOWN};
 
 use super::{
     inviting, leaves, revising, roster,
@@ -238,7 +238,7 @@ pub(super) static TABLE: &[Row] = &[
     command("send_lines", |f| {
         let mut mode = f.mode()?;
         mode.is_chained = f.flag("chained")?;
-        mode.is_brief = f.flag("brief")?;
+        mode.answer = if f.flag("brief")? { AnswerMode::Brief } else { AnswerMode::Full };
         Ok(Command::SendMessages { room: f.room()?, messages: f.lines()? }.in_mode(mode))
     })
     .needs(ROOMS),

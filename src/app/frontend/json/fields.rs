@@ -13,7 +13,7 @@ use warren_model::{
     Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Port, Role, Room, Subject,
     cursor::Cursor, features, grantee::Grantee, redaction::excerpt, roster_name::RosterName, spelling,
 };
-use warren_rooms::{Earlier, Paging, SendMode, Start, SubjectFilter, limits::BATCH_MESSAGES};
+use warren_rooms::{Earlier, IfAlone, Paging, SendMode, Start, SubjectFilter, limits::BATCH_MESSAGES};
 use warren_tunnels::Service;
 
 use super::{
@@ -245,15 +245,12 @@ impl Fields {
     /// `impatient` skips the wait for a peer that has just disconnected, and `outbox` keeps them until
     /// another member has them.
     pub(in crate::app::frontend) fn mode(&self) -> Result<SendMode, BadLine> {
-        Ok(SendMode {
-            is_queued: self.flag("queue")?,
-            is_chained: false,
-            is_brief: false,
-            is_impatient: self.flag("impatient")?,
-            skips_sync: false,
-            reply: None,
-            uses_outbox: self.flag("outbox")?,
-        })
+        let if_alone = match (self.flag("queue")?, self.flag("impatient")?) {
+            (true, _) => IfAlone::Queue,
+            (false, true) => IfAlone::Refuse,
+            (false, false) => IfAlone::Wait,
+        };
+        Ok(SendMode { if_alone, uses_outbox: self.flag("outbox")?, ..SendMode::default() })
     }
 
     /// Like [`Self::number`], but the field is required.

@@ -84,20 +84,9 @@ impl<'a> Parts<'a> {
             }
         };
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
-            Some(Upload {
-                room,
-                data,
-                media_type,
-                name: file,
-                is_queued,
-                is_impatient,
-                reply,
-                is_original,
-                ..
-            }) => {
+            Some(Upload { room, data, media_type, name: file, if_alone, reply, is_original, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file, is_original };
-                let command =
-                    command.in_mode(SendMode { is_queued, is_impatient, reply, ..SendMode::default() });
+                let command = command.in_mode(SendMode { if_alone, reply, ..SendMode::default() });
                 Step::Submit(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),

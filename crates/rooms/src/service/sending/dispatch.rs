@@ -29,6 +29,7 @@ use crate::{
         recovered::accept_replacements,
         shared::Shared,
     },
+    submission::{IfAlone, SendMode},
 };
 
 /// Number of questions without a receipt after which the user is notified, which is about 9 s after the
@@ -274,11 +275,7 @@ impl Sending {
         self.publisher.batch = Some(Box::new(OpenBatch {
             room,
             client: message.client.unwrap_or(NO_CLIENT),
-            is_queued: true,
-            is_impatient: false,
-            skips_sync: false,
-            is_brief: false,
-            is_chained: false,
+            mode: SendMode { if_alone: IfAlone::Queue, ..SendMode::default() },
             is_from_outbox: true,
             messages: [(message.content.clone(), None)].into(),
             draft,

@@ -76,7 +76,7 @@ impl Sending {
         }
         // Without the outbox, the correction is sent as queued if the room allows that: this node accepts it
         // without a receiver, and so removes the old text even if no member is online.
-        let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
+        let mode = SendMode::queued_if(shared.check_queue(&found.room).is_ok());
         let messages = vec![(Content::Action(correction_text), Some(answer))];
         self.send_with_draft(room, (messages, draft), mode, (client, None), shared, cx);
     }

@@ -29,7 +29,7 @@ use crate::{
     queue::Item,
     service::{Context, Rooms, membership::MemberEvent, room_log::LogEvent},
     start_point::Start,
-    submission::SendMode,
+    submission::{IfAlone, SendMode},
 };
 
 const CLIENT: u32 = 1;
@@ -180,7 +180,7 @@ fn send(
 ) -> (usize, Option<RoomError>) {
     let messages = texts.iter().map(|text| (Content::Text((*text).into()), None)).collect();
     let (requester, answer) = async_channel::bounded::<Result<RoomAnswer, RoomError>>(1);
-    let mode = SendMode { is_chained, is_queued: true, ..SendMode::default() };
+    let mode = SendMode { is_chained, if_alone: IfAlone::Queue, ..SendMode::default() };
     rooms.sending.send_messages(
         None,
         messages,
@@ -211,7 +211,8 @@ fn a_chained_message_does_not_overtake_one_that_found_no_member() {
         let mut send_one = |is_chained: bool, is_queued: bool| {
             let (requester, answer) = async_channel::bounded::<Result<RoomAnswer, RoomError>>(1);
             let messages = vec![(Content::Text("a line".into()), Some(requester.into()))];
-            let mode = SendMode { is_chained, is_queued, is_impatient: true, ..SendMode::default() };
+            let if_alone = if is_queued { IfAlone::Queue } else { IfAlone::Refuse };
+            let mode = SendMode { is_chained, if_alone, ..SendMode::default() };
             rooms.sending.send_messages(None, messages, mode, (CLIENT, None), &mut rooms.shared, cx);
             answer.try_recv().expect("an answer")
         };
