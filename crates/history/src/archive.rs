@@ -5,13 +5,12 @@
 //!
 //! A write is queued per room (`write`), sent to the thread (`flush`), and then committed (`commit`).
 //!
-//! After a failure the node continues in memory. From time to time it makes an attempt: the thread checks the
-//! disk (`retry`), and the loop then writes again all that the disk lacks (`resume`). The failure is over
-//! once a commit has succeeded.
+//! After a failure the node continues in memory, and `retry` and `resume` take the disk through its [`Recovery`].
 
 mod losses;
 pub(crate) mod opener;
 pub(crate) mod queue_space;
+mod recovery;
 mod skew;
 mod thread;
 mod worker;
@@ -25,10 +24,8 @@ use std::{
 };
 
 use warren_base::{
-    backoff::Backoff,
     faults::{FaultList, Kind, faults},
     flat::FlatMap,
-    limits::STORE_RETRY,
     memory,
 };
 use warren_model::{DiskKeep, Mask, Room, dating::Steady};
@@ -36,6 +33,7 @@ use warren_model::{DiskKeep, Mask, Room, dating::Steady};
 pub(crate) use self::opener::Opener;
 use self::{
     queue_space::Measurement,
+    recovery::Recovery,
     thread::Thread,
     worker::{Answer, Job, Outcome, Worker},
 };
@@ -74,9 +72,6 @@ const MAX_UNWRITTEN_BYTES: usize = 1024 * 1024;
 /// without an answer, the disk counts as failed. A hard disk takes up to 10 s to spin up.
 const MAX_MISSED_CHECKS: u32 = 8;
 
-/// The pauses between attempts to use a failed disk. A disk that works again is in use within a minute.
-const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };
-
 /// Batches writes, schedules commits, and tracks failures of the disk. The caller identifies each query by a
 /// value of `A`, and each wait for a commit by a value of `W`.
 pub struct Archive<A, W> {
@@ -106,21 +101,9 @@ pub struct Archive<A, W> {
     last_commit_or_failure: Instant,
     /// Messages that arrived before this time are on the disk.
     pub committed_until: Steady,
-    /// Set from a failure until the next successful commit.
-    failure: Option<DiskFailure>,
-    /// Whether the thread has found the disk usable again after a failure, so that [`Self::resume`] can
-    /// begin.
-    can_resume: bool,
-    /// The contents of a database that has appeared after the start. Nothing is written until the node has
-    /// taken them.
-    other_database: Option<Opened>,
-    /// Whether the disk may have failed to answer queries, or lost records of which messages have arrived,
-    /// since [`Self::take_recovered_database`].
-    pub was_unreachable: bool,
+    recovery: Recovery,
     /// Whether there has been user data to write since the node started.
     pub has_had_data: bool,
-    /// Whether writes are sent to the thread. After a failure they are sent only during an attempt.
-    is_writing: bool,
     /// An unfinished job of expiry, which continues after the next commit.
     unfinished_tidy: Option<ExpiryContext>,
     indexing: Indexing,
@@ -156,16 +139,6 @@ struct RunningCommit<W> {
     steady: Steady,
     /// The callers that wait for this commit.
     waiters: Vec<W>,
-}
-
-/// The current failure of the disk.
-struct DiskFailure {
-    /// The message for users.
-    reason: String,
-    /// The pause before the next attempt.
-    retry_pause: Duration,
-    /// Whether the first attempt is likely to end the failure, as after a rebuild. Waiters wait for it.
-    is_passing: bool,
 }
 
 /// The progress of one room's writes on their way to the disk.
@@ -228,12 +201,8 @@ impl<A, W> Archive<A, W> {
             running_commit: None,
             last_commit_or_failure: now,
             committed_until: opened.steady,
-            failure: None,
-            can_resume: false,
-            other_database: None,
-            was_unreachable: false,
+            recovery: Recovery::WORKING,
             has_had_data: false,
-            is_writing: true,
             unfinished_tidy: None,
             indexing: Indexing::Idle,
             askers: VecDeque::new(),
@@ -247,7 +216,7 @@ impl<A, W> Archive<A, W> {
         archive.init_counts(opened);
         archive.set_extents(extents);
         if let Some(why) = failure {
-            archive.fail(why, now);
+            archive.fail(why, false, now);
         }
         archive
     }
@@ -266,12 +235,18 @@ impl<A, W> Archive<A, W> {
     }
 
     pub fn has_failed(&self) -> bool {
-        self.failure.is_some()
+        self.recovery.failure().is_some()
+    }
+
+    /// Whether the disk may have failed to answer queries, or lost records of which messages have arrived,
+    /// since [`Self::take_recovered_database`].
+    pub fn was_unreachable(&self) -> bool {
+        self.recovery.was_unreachable()
     }
 
     /// Whether so many writes wait for the disk that the node should accept no more messages.
     pub fn is_behind(&self) -> bool {
-        if !self.is_writing {
+        if !self.recovery.is_writing() {
             return false;
         }
         // The limit shrinks when memory is short.
@@ -312,7 +287,7 @@ impl<A, W> Archive<A, W> {
                 ..RoomWrites::default()
             };
         }
-        if self.is_writing {
+        if self.recovery.is_writing() {
             let size = if let Write::Add(entry)
             | Write::Replace(entry)
             | Write::Repair(entry)
@@ -363,8 +338,8 @@ impl<A, W> Archive<A, W> {
     pub fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
         let may_attempt = self.thread.accepts_jobs() && now >= self.last_commit_or_failure + COMMIT_DELAY;
-        let has_chance = self.is_writing || self.can_resume || may_attempt;
-        match &self.failure {
+        let has_chance = !self.recovery.awaits_attempt() || may_attempt;
+        match self.recovery.failure() {
             Some(failure) if !has_chance && !failure.is_passing => {
                 self.events.push_back(ArchiveEvent::Stored(waiter, Some(failure.reason.clone())));
             }
@@ -375,7 +350,7 @@ impl<A, W> Archive<A, W> {
 
     /// Sends a room's queued writes and the changes of its ledger to the thread.
     pub fn flush(&mut self, room: &Room, ledger: Option<&Ledger>) {
-        if !self.is_writing {
+        if !self.recovery.is_writing() {
             return;
         }
         let Some(writes) = self.rooms.get_mut(room) else { return };
@@ -443,9 +418,9 @@ impl<A, W> Archive<A, W> {
     /// Returns when to commit or to make an attempt. Returns `now` if [`Self::next_event`] has an event, or
     /// if writing can resume.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        if !self.events.is_empty() || self.can_resume {
+        if !self.events.is_empty() || self.recovery.is_usable() {
             Some(now)
-        } else if self.has_failed() && !self.is_writing {
+        } else if self.recovery.awaits_attempt() {
             self.next_attempt()
         } else if self.running_commit.is_none() {
             self.commit_due
@@ -455,7 +430,9 @@ impl<A, W> Archive<A, W> {
     }
 
     pub fn is_commit_due(&self, now: Instant) -> bool {
-        self.is_writing && self.running_commit.is_none() && self.commit_due.is_some_and(|due| due <= now)
+        self.recovery.is_writing()
+            && self.running_commit.is_none()
+            && self.commit_due.is_some_and(|due| due <= now)
     }
 
     /// Starts a commit of all flushed writes.
@@ -486,11 +463,7 @@ impl<A, W> Archive<A, W> {
     /// Returns `Some` once when a database that was unreachable is back. The inner value has the database's
     /// contents if it is not the same database as before.
     pub fn take_recovered_database(&mut self) -> Option<Option<Opened>> {
-        if !self.can_resume || !self.was_unreachable {
-            return None;
-        }
-        self.was_unreachable = false;
-        let other = self.other_database.take();
+        let other = self.recovery.take_outage()?.other_database;
         if let Some(opened) = &other {
             // Pending deletions of rooms are dropped too: without this database, the node could not tell what
             // they would delete.
@@ -506,11 +479,9 @@ impl<A, W> Archive<A, W> {
     /// Resumes writing if the disk is usable again. If this returns `true`, the caller has to write again all
     /// that the disk lacks.
     pub fn resume(&mut self, now: Instant) -> bool {
-        if self.other_database.is_some() || !self.can_resume {
+        if !self.recovery.resume() {
             return false;
         }
-        self.can_resume = false;
-        self.is_writing = true;
         for writes in self.rooms.values_mut() {
             if writes.commits_until_forgotten > 0 {
                 writes.pending.push(Write::Forget);
@@ -570,10 +541,9 @@ impl<A, W> Archive<A, W> {
     /// Returns when to check a failed disk again. `None` if there is no failure, or if the thread cannot do
     /// that at present.
     fn next_attempt(&self) -> Option<Instant> {
-        let failure = self.failure.as_ref()?;
-        let is_attempt_under_way = self.is_writing || self.can_resume;
+        let failure = self.recovery.failure()?;
         let is_thread_free = self.thread.accepts_jobs() && !self.thread.is_busy();
-        if is_attempt_under_way || !is_thread_free {
+        if !self.recovery.awaits_attempt() || !is_thread_free {
             return None;
         }
         // The pause is skipped if a caller waits for a commit.
@@ -598,28 +568,26 @@ impl<A, W> Archive<A, W> {
         }) = answer
         else {
             self.measurement.update(None, now);
-            self.was_unreachable = true;
+            self.recovery.on_unreachable();
             self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
-            return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
+            return self.fail(opener::no_answer_error(&self.dir).to_string(), false, now);
         };
         self.set_extents(extents);
         self.max_retained_bytes = max_retained_bytes;
         self.measurement.update(queue_space, now);
-        self.was_unreachable |= may_recover_by_reopening;
-        self.can_resume |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out();
+        if may_recover_by_reopening {
+            self.recovery.on_unreachable();
+        }
+        if matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out() {
+            self.recovery.on_usable();
+        }
         // The thread repeats its failure in every answer. It counts only while writing, or during an attempt.
         if let Some(why) = failure
-            && (self.is_writing || self.can_resume)
+            && !self.recovery.awaits_attempt()
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
-            let is_passing = may_recover_by_reopening && !self.has_failed();
-            let kept_waiters = if is_passing { self.take_waiters() } else { Vec::new() };
-            self.fail(why, now);
-            self.waiters = kept_waiters;
-            if let Some(failure) = &mut self.failure {
-                failure.is_passing = is_passing;
-            }
+            self.fail(why, may_recover_by_reopening && !self.has_failed(), now);
         }
         if wants_commit && self.running_commit.is_none() {
             self.schedule_commit(now);
@@ -627,7 +595,7 @@ impl<A, W> Archive<A, W> {
         match outcome {
             Outcome::Written(bytes) => self.unwritten_bytes -= bytes,
             Outcome::Committed => self.on_committed(),
-            Outcome::Measured => {}
+            Outcome::Measured | Outcome::Resumed(None) => {}
             Outcome::Indexed { has_space: true } => {
                 self.indexing = Indexing::Idle;
                 self.schedule_commit(now + self.commit_delay());
@@ -642,7 +610,7 @@ impl<A, W> Archive<A, W> {
                 self.schedule_commit(now);
                 self.unfinished_tidy = more;
             }
-            Outcome::Resumed(other) => self.other_database = other.or(self.other_database.take()),
+            Outcome::Resumed(Some(opened)) => self.recovery.on_other_database(opened),
         }
     }
 
@@ -661,35 +629,31 @@ impl<A, W> Archive<A, W> {
             writes.commits_until_forgotten = writes.commits_until_forgotten.saturating_sub(1);
             !is_forgotten || writes.is_ledger_dirty || !writes.pending.is_empty()
         });
-        if self.failure.take().is_some() {
+        if self.recovery.on_committed() {
             self.request_losses_again();
             faults!(self.faults, Kind::NotStored).end(&self.dir.display());
         }
     }
 
-    /// Removes and returns the callers that wait for the running commit or the next one.
-    fn take_waiters(&mut self) -> Vec<W> {
-        let mut waiters = self.running_commit.take().map(|commit| commit.waiters).unwrap_or_default();
-        waiters.append(&mut self.waiters);
-        waiters
-    }
-
-    /// Enters the failed state: reports the fault, drops the queued writes, and notifies all waiters.
-    fn fail(&mut self, why: String, now: Instant) {
+    /// Enters the failed state: reports the fault, drops the queued writes, and notifies all waiters unless
+    /// the failure is passing.
+    fn fail(&mut self, why: String, is_passing: bool, now: Instant) {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
             self.unwritten_bytes -= mem::take(&mut writes.pending_bytes);
             writes.pending = Vec::new();
             writes.sent_counts = writes.committed_counts;
         }
-        let waiters = self.take_waiters().into_iter();
-        self.events.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
-        let previous_pause = self.failure.take().map_or(Duration::ZERO, |failure| failure.retry_pause);
-        let retry_pause = DISK_RETRY.after(previous_pause);
-        self.failure = Some(DiskFailure { reason: why, retry_pause, is_passing: false });
+        let mut waiters = self.running_commit.take().map(|commit| commit.waiters).unwrap_or_default();
+        waiters.append(&mut self.waiters);
+        if is_passing {
+            self.waiters = waiters;
+        } else {
+            self.events
+                .extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
+        }
+        self.recovery.fail(why, is_passing);
         self.last_commit_or_failure = now;
-        self.is_writing = false;
-        self.can_resume = false;
     }
 }
 

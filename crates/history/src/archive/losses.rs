@@ -14,7 +14,7 @@ impl<A, W> Archive<A, W> {
 
     /// Whether a room may have lost messages, and the search for them is about to end.
     pub fn is_searching(&self, room: &Room) -> bool {
-        let can_search = self.failure.as_ref().is_none_or(|failure| failure.is_passing);
+        let can_search = self.recovery.failure().is_none_or(|failure| failure.is_passing);
         can_search && self.extent(room).is_some_and(|extent| extent.needs_search)
     }
 

@@ -104,7 +104,7 @@ impl RoomLog {
 
     /// Whether the disk may have entries that queries do not find.
     pub(crate) fn is_disk_away(&self) -> bool {
-        self.store().is_some_and(|store| store.archive.was_unreachable)
+        self.store().is_some_and(|store| store.archive.was_unreachable())
     }
 
     /// Returns the ID of a room's ledger, which changes whenever the ledger is loaded anew.

@@ -63,7 +63,7 @@ impl RoomLog {
     /// ephemeral also ends the exemption from expiry, since a keeper passes messages on only while they are young.
     pub(crate) fn apply_receipt(&mut self, ended: &Ended, membership: &Membership, clocks: &Clocks) {
         let Some(receipt @ (Receipt::Member | Receipt::Keeper)) = ended.receipt() else { return };
-        if self.store().is_some_and(|store| store.archive.was_unreachable) {
+        if self.store().is_some_and(|store| store.archive.was_unreachable()) {
             return;
         }
         let age_limit_ms = millis(self.keep().age);
