@@ -108,7 +108,7 @@ impl Database {
     /// # Errors
     /// `InvalidData` if the file is damaged, belongs to another program or was written by a later version.
     /// `ResourceBusy` if another process has it open. Any error of the disk.
-    pub fn open(
+    pub(crate) fn open(
         dir: &Path,
         keep: DiskKeep,
         now: Timestamp,
@@ -160,13 +160,13 @@ impl Database {
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.
-    pub fn write(&mut self, room: &Room, writes: Vec<Write>) -> io::Result<()> {
+    pub(crate) fn write(&mut self, room: &Room, writes: Vec<Write>) -> io::Result<()> {
         self.change(|writer| writer.write(room, writes))
     }
 
     /// Whether the open transaction is so large that it should be committed. The bound on the size of the
     /// files holds only if the caller does that.
-    pub fn is_commit_due(&self) -> bool {
+    pub(crate) fn is_commit_due(&self) -> bool {
         self.space.is_commit_due()
     }
 
@@ -181,7 +181,7 @@ impl Database {
     }
 
     /// Measures the disk without a write, for [`Self::max_retained_bytes`] and [`Extent::needs_search`].
-    pub fn look_for_space(&mut self) {
+    pub(crate) fn look_for_space(&mut self) {
         if self.file.is_sound && !self.is_detached {
             // A failure is reported by the next write.
             let _ = self.space.look_for_space(&self.file, self.metadata.size_limit());
@@ -189,7 +189,7 @@ impl Database {
     }
 
     /// Commits the open transaction, together with the steady time. An error discards the transaction.
-    pub fn commit(&mut self, steady: Steady) -> io::Result<()> {
+    pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         self.commit_transaction(steady)?;
         // The transaction is stored whatever becomes of these steps, which are repeated later.
         if let Err(error) = self.remove_damaged_rows().and_then(|()| self.scrub()) {
@@ -226,7 +226,7 @@ impl Database {
     /// Removes a limited number of rows that have expired, belong to a forgotten room or a denied author, or
     /// exceed the size limit. Returns whether there may be more. It works within the open transaction, and an
     /// error discards all of that.
-    pub fn tidy(&mut self, now: &ExpiryContext) -> io::Result<bool> {
+    pub(crate) fn tidy(&mut self, now: &ExpiryContext) -> io::Result<bool> {
         self.change(|writer| writer.tidy(now))
     }
 
@@ -244,7 +244,7 @@ impl Database {
         self.metadata.unforgotten_rooms().map(|(id, room, tally)| (room, extent_of(id, tally))).collect()
     }
 
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         !self.file.is_sound && !self.is_detached
     }
 
@@ -253,7 +253,7 @@ impl Database {
     }
 
     /// Closes the database after a failure, and returns a trace by which [`Self::resume`] can recognise it.
-    pub fn close(mut self) -> Trace {
+    pub(crate) fn close(mut self) -> Trace {
         // Marking the file as not sound keeps SQLite from removing the write-ahead log. It would do that by
         // the log's path, which may now lead to a file on another disk.
         self.file.is_sound = false;
@@ -262,7 +262,7 @@ impl Database {
 
     /// Makes a reopened database continue as if it had stayed open: the reopening does not count as a new
     /// start of the node. It does so only if `trace` is from this same database, and returns whether it is.
-    pub fn resume(&mut self, trace: Trace) -> bool {
+    pub(crate) fn resume(&mut self, trace: Trace) -> bool {
         self.metadata.resume(trace)
     }
 

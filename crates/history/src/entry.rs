@@ -186,7 +186,7 @@ impl Entry {
     }
 
     /// Returns the range of message numbers that the entry covers in its run.
-    pub fn span(&self) -> Span {
+    pub(crate) fn span(&self) -> Span {
         Span { first: self.place, messages: self.messages }
     }
 

@@ -82,7 +82,7 @@ impl Floors {
     }
 
     /// Records a forgotten run, whose last message was written at the time `written_at`.
-    pub fn raise(&mut self, (author, run): RunId, written_at: Steady) {
+    pub(crate) fn raise(&mut self, (author, run): RunId, written_at: Steady) {
         self.insert(Floor { author, run, written_at, end: None });
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use warren_gossip::internal::limits::PUBLISH_PATIENCE;
 use warren_model::limits::ENVELOPE_BYTES;
 use warren_net::internal::limits::STREAMS_PER_PEER;
 
@@ -43,9 +42,6 @@ pub const RETAINED_SUBJECTS: usize = 1000;
 /// link.
 pub const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Minimum interval between two warnings that retained values were evicted.
-pub const RETAINED_REPORT: Duration = Duration::from_secs(10);
-
 /// Maximum bytes of the ranges in one step of an exchange. `negentropy` demands at least 4096.
 pub(crate) const HISTORY_RANGE_BYTES: u64 = 32 * 1024;
 
@@ -70,15 +66,6 @@ pub(crate) const HISTORY_STEPS: usize = 64;
 /// How long a message may wait before it is written to disk with `--sync lazy`. That makes at most six small
 /// writes an hour, and none in a silent room.
 pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
-
-/// Maximum number of messages by which a page may exceed its limit in order to include all messages of its
-/// last millisecond. An author chooses its timestamps, and could otherwise have a whole history unpacked at
-/// once. This many messages take some 8 MB, beside their texts.
-pub const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
-
-/// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is `max(HISTORY_PAGE_SURPLUS, keep_bytes
-/// / HISTORY_PAGE_MESSAGE_BYTES)` messages, with the value of `--keep-bytes`.
-pub const HISTORY_PAGE_MESSAGE_BYTES: usize = 256;
 
 /// Maximum number of concurrent exchanges that peers begin. Each takes up to 1 MB: the IDs, and
 /// [`HISTORY_PUSH_BYTES`].
@@ -117,10 +104,6 @@ pub const HISTORY_FIRST: Duration = Duration::from_secs(10);
 /// Maximum random delay before histories are compared with a new neighbour.
 pub const HISTORY_DELAY: Duration = Duration::from_secs(1);
 
-/// How far behind the node's time may be if it was taken from a neighbour's message. Such a message can wait
-/// so long for this node after it got its timestamp.
-pub const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
-
 /// Maximum number of fetched messages that are validated before other events get their turn. Each costs a
 /// check of a signature.
 pub const HISTORY_PER_TURN: usize = 8;
@@ -138,10 +121,6 @@ const _: () = assert!(HISTORY_SYNC_BYTES / HISTORY_STEP_BYTES < HISTORY_STEPS / 
 /// private room any member can wrap a version in a new envelope, and those IDs count in the author's share.
 pub(crate) const VERSIONS: usize = 28;
 
-/// Maximum bytes of edits and deletions that wait for a disk that cannot be written: about a thousand
-/// deletions.
-pub const UNSTORED_REPLACEMENT_BYTES: usize = 1 << 20;
-
 /// Maximum number of entries in a page of a query: as many as a reader decodes before other events get their
 /// turn.
 pub const QUERY_ENTRIES: usize = 256;
@@ -152,24 +131,12 @@ pub const QUERY_BYTES: usize = 128 * 1024;
 /// Maximum number of runs in a page, and so in one exchange, at some 50 bytes each.
 pub const QUERY_RUNS: usize = 256;
 
-/// The number of runs of a room that stay in memory even if none of their messages does, at [`RUN_BYTES`]
-/// each.
+/// The number of runs of a room that stay in memory even if none of their messages does.
 pub const RUNS: usize = 2 * QUERY_RUNS;
-
-/// Bytes of `--keep-bytes` that each run beyond [`RUNS`] takes, as measured with authors who write one
-/// message each.
-pub const RUN_BYTES: usize = 450;
-
-/// Bytes of the latest messages that stay in memory beside a database, for readers that are slightly behind.
-pub const CACHE_BYTES: usize = 1024 * 1024;
 
 /// Stack size of the database's thread. SQLite's parser is recursive, and only the pages that are used take
 /// memory.
 pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
-
-/// The delay after a start before stored messages first expire. It leaves time to correct a mistyped
-/// `--keep`.
-pub const FIRST_EXPIRY: Duration = Duration::from_secs(15);
 
 /// The number of checks without an answer after which a stopping node gives up on its disk. The node has 10 s
 /// in all to stop.

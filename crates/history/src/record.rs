@@ -156,10 +156,10 @@ pub struct ExpiryContext {
 /// Identifies a database that was closed after a failure. When a file is opened again, the trace shows
 /// whether it is the same database, with all its commits.
 #[derive(Clone, Copy, Debug)]
-pub struct Trace {
+pub(crate) struct Trace {
     /// The number that the database has given to this start of the node.
-    pub start: i64,
+    pub(crate) start: i64,
     /// The start number and the steady time of the latest commit, and of a failed commit that may have
     /// reached the disk.
-    pub commits: [(i64, Steady); 2],
+    pub(crate) commits: [(i64, Steady); 2],
 }

@@ -75,7 +75,7 @@ impl RunningExchange {
 
 impl Schedule {
     /// Returns when to call [`Self::next_due`].
-    pub fn next_timeout(&self) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
         // If all slots are taken, an exchange in another room has to wait until one of them may be aborted.
         let is_full = self.running.len() >= HISTORY_OWN;
         let slot_free_at =
@@ -92,7 +92,7 @@ impl Schedule {
 
     /// Plans a sweep for the time `at`. If one is planned already, the two are merged, and the earlier time
     /// applies. A running exchange is no substitute, since it does not know of later messages.
-    pub fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
+    pub(crate) fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
         let planned = self.planned.get_or_insert((room.clone(), peer), PlannedExchange { at, sweep });
         let other = planned.sweep;
         planned.at = planned.at.min(at);
@@ -139,21 +139,21 @@ impl Schedule {
             || self.planned.iter().any(|((other, _), planned)| other == room && planned.sweep.is_fetching)
     }
 
-    pub fn on_gone(&mut self, room: &Room, peer: &PeerId) {
+    pub(crate) fn on_gone(&mut self, room: &Room, peer: &PeerId) {
         self.planned.remove(&(room.clone(), *peer));
     }
 
     /// Notes that this node may lack much of a room, so that the room's next exchange runs alone.
-    pub fn on_alone(&mut self, room: &Room) {
+    pub(crate) fn on_alone(&mut self, room: &Room) {
         self.first_exchanges.insert(room.clone(), None);
     }
 
     /// Notes that other exchanges in the room need not wait for the first one any longer.
-    pub fn on_validated(&mut self, room: &Room) {
+    pub(crate) fn on_validated(&mut self, room: &Room) {
         self.first_exchanges.remove(room);
     }
 
-    pub fn on_left(&mut self, room: &Room) {
+    pub(crate) fn on_left(&mut self, room: &Room) {
         self.planned.retain(|(other, _), _| other != room);
         self.running.remove(room);
         self.first_exchanges.remove(room);
@@ -161,7 +161,7 @@ impl Schedule {
 
     /// Returns the next exchange that is due, and prefers neighbours with fewer failures. If a slow exchange
     /// is in its way, that one is aborted.
-    pub fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
+    pub(crate) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         let is_slow = |running: &RunningExchange| running.preemptible_at() <= now;
         let can_begin = |((room, peer), planned): &(&(Room, PeerId), &PlannedExchange)| {
             let may_abort = |running: &RunningExchange| running.peer != *peer && is_slow(running);
@@ -192,7 +192,7 @@ impl Schedule {
     }
 
     /// Records that this node begins an exchange. The task has to abort when the returned channel closes.
-    pub fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
+    pub(crate) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
         let (abort_on_drop, aborted) = async_channel::bounded(1);
         let mut sweep =
             self.planned.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |planned| planned.sweep);
@@ -213,7 +213,13 @@ impl Schedule {
 
     /// Records that a neighbour begins an exchange. Returns `None` if the neighbour has to try again later.
     /// One that `only_fetches` sends no messages, and so need not wait for the first exchange.
-    pub fn answer(&mut self, room: Room, peer: PeerId, only_fetches: bool, now: Instant) -> Option<Ended> {
+    pub(crate) fn answer(
+        &mut self,
+        room: Room,
+        peer: PeerId,
+        only_fetches: bool,
+        now: Instant,
+    ) -> Option<Ended> {
         // Two nodes that begin at the same time must not refuse each other.
         let is_crossing = self.running.get(&room).is_some_and(|running| running.peer == peer);
         if self.must_wait(&room, now) && !is_crossing && !only_fetches {

@@ -151,12 +151,12 @@ impl Hello {
     }
 
     /// Whether both sides want retained values.
-    pub fn both_want_retained(&self, other: &Hello) -> bool {
+    pub(crate) fn both_want_retained(&self, other: &Hello) -> bool {
         self.wants_retained && other.wants_retained
     }
 
     /// Returns the earliest timestamp that both sides keep.
-    pub fn common(&self, other: &Hello) -> Timestamp {
+    pub(crate) fn common(&self, other: &Hello) -> Timestamp {
         // A timestamp holds the milliseconds in its upper 48 bits, so a greater number would overflow.
         Timestamp::from_ms(self.since.max(other.since).min(u64::MAX >> 16))
     }

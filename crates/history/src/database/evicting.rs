@@ -56,7 +56,7 @@ impl Database {
     /// Returns how many more bytes the disk has for messages that wait for a receiver, or `None` if no stored
     /// message waits. It is `u64::MAX` if the disk is not their limit. `has_failed` is whether the latest write
     /// has failed.
-    pub fn queue_space(&mut self, has_failed: bool) -> Option<u64> {
+    pub(crate) fn queue_space(&mut self, has_failed: bool) -> Option<u64> {
         if !self.metadata.has_waiting() || !self.file.is_sound || self.is_detached {
             return None;
         }

@@ -18,7 +18,7 @@ use crate::{
 pub enum Database {}
 
 impl Database {
-    pub fn open(
+    pub(crate) fn open(
         _: &Path,
         _: DiskKeep,
         _: Timestamp,
@@ -28,7 +28,7 @@ impl Database {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn write(&mut self, _: &Room, _: Vec<Write>) -> io::Result<()> {
+    pub(crate) fn write(&mut self, _: &Room, _: Vec<Write>) -> io::Result<()> {
         match *self {}
     }
 
@@ -40,11 +40,11 @@ impl Database {
         match *self {}
     }
 
-    pub fn look_for_space(&mut self) {
+    pub(crate) fn look_for_space(&mut self) {
         match *self {}
     }
 
-    pub fn queue_space(&mut self, _: bool) -> Option<u64> {
+    pub(crate) fn queue_space(&mut self, _: bool) -> Option<u64> {
         match *self {}
     }
 
@@ -56,11 +56,11 @@ impl Database {
         false
     }
 
-    pub fn rebuild(_: &Path, _: Option<Identify<'_>>, _: &FaultList) -> io::Result<()> {
+    pub(crate) fn rebuild(_: &Path, _: Option<Identify<'_>>, _: &FaultList) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         match *self {}
     }
 
@@ -68,23 +68,23 @@ impl Database {
         match *self {}
     }
 
-    pub fn close(self) -> Trace {
+    pub(crate) fn close(self) -> Trace {
         match self {}
     }
 
-    pub fn resume(&mut self, _: Trace) -> bool {
+    pub(crate) fn resume(&mut self, _: Trace) -> bool {
         match *self {}
     }
 
-    pub fn is_commit_due(&self) -> bool {
+    pub(crate) fn is_commit_due(&self) -> bool {
         match *self {}
     }
 
-    pub fn commit(&mut self, _: Steady) -> io::Result<()> {
+    pub(crate) fn commit(&mut self, _: Steady) -> io::Result<()> {
         match *self {}
     }
 
-    pub fn index(&mut self, _: &Room, _: &dyn Codec) -> io::Result<bool> {
+    pub(crate) fn index(&mut self, _: &Room, _: &dyn Codec) -> io::Result<bool> {
         match *self {}
     }
 
@@ -104,7 +104,7 @@ impl Database {
         match *self {}
     }
 
-    pub fn tidy(&mut self, _: &ExpiryContext) -> io::Result<bool> {
+    pub(crate) fn tidy(&mut self, _: &ExpiryContext) -> io::Result<bool> {
         match *self {}
     }
 

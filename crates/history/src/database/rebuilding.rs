@@ -46,7 +46,7 @@ impl Database {
     /// Rebuilds the database in a directory. This process must not have it open. Fails for another program's
     /// file, or for that of a later warren. `identify` returns the room and the author of a stored message,
     /// from which lost names are restored.
-    pub fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
+    pub(crate) fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
         let (path, new_path) = paths(dir);
         let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
         let discard = || {

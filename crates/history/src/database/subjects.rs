@@ -97,7 +97,7 @@ struct Encoder {
 impl Database {
     /// Indexes some complete blocks of a room, within the open transaction. Returns `false` if the space for
     /// that is lacking. It evicts nothing, so a full history loses no message until a new one arrives.
-    pub fn index(&mut self, room: &Room, codec: &dyn Codec) -> io::Result<bool> {
+    pub(crate) fn index(&mut self, room: &Room, codec: &dyn Codec) -> io::Result<bool> {
         if self.space.is_disk_full(&self.file) {
             return Ok(false);
         }

@@ -236,7 +236,7 @@ impl Ledger {
     }
 
     /// Returns the writes that store what has changed since the ledger had the counts `since`.
-    pub fn writes(&self, since: Counts, mask: Option<Mask>) -> impl Iterator<Item = Write> {
+    pub(crate) fn writes(&self, since: Counts, mask: Option<Mask>) -> impl Iterator<Item = Write> {
         let starts = self.earlier_starts.iter().copied().chain([(self.id, self.counts)]);
         let checkpoints = self.checkpoints.iter().filter(|(_, at)| !at.has_refused);
         let mut state = State {

@@ -171,7 +171,7 @@ impl Undelivered {
     }
 
     /// Whether a message may be a command that a leaf lacks.
-    pub fn is_command(&self, message: &StoredMessage) -> bool {
+    pub(crate) fn is_command(&self, message: &StoredMessage) -> bool {
         self.has_command_at(&message.offsets)
     }
 

@@ -3,7 +3,7 @@
 
 use libp2p::PeerId;
 use warren_base::memory;
-use warren_history::{Found, History, Query, Wanted, limits};
+use warren_history::{Found, History, Query, Wanted};
 use warren_model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady, features};
 
 use super::{
@@ -23,6 +23,15 @@ use crate::{
 /// The retained values in one answer may take a quarter of the memory budget, since a frontend copies them
 /// when it writes the answer.
 const ANSWER_BUDGET_DIVISOR: usize = 4;
+
+/// Maximum number of messages by which a page may exceed its limit in order to include all messages of its
+/// last millisecond. An author chooses its timestamps, and could otherwise have a whole history unpacked at
+/// once. This many messages take some 8 MB, beside their texts.
+const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
+
+/// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is `max(HISTORY_PAGE_SURPLUS, keep_bytes
+/// / HISTORY_PAGE_MESSAGE_BYTES)` messages, with the value of `--keep-bytes`.
+const HISTORY_PAGE_MESSAGE_BYTES: usize = 256;
 
 /// A page that is being collected.
 struct Listing {
@@ -148,8 +157,7 @@ fn new_listing(
     shared: &Shared,
 ) -> Listing {
     // The number of messages by which a page may exceed `limit` to finish its oldest millisecond.
-    let surplus =
-        (shared.log.keep().bytes / limits::HISTORY_PAGE_MESSAGE_BYTES).max(limits::HISTORY_PAGE_SURPLUS);
+    let surplus = (shared.log.keep().bytes / HISTORY_PAGE_MESSAGE_BYTES).max(HISTORY_PAGE_SURPLUS);
     Listing {
         wanted: wanted.clone(),
         has_attachments,

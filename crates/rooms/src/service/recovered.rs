@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 use warren_base::logs;
-use warren_gossip::internal::message_id;
-use warren_history::{Entry, limits::BORROWED_TIME_LAG};
+use warren_gossip::internal::{limits::PUBLISH_PATIENCE, message_id};
+use warren_history::Entry;
 use warren_model::{
     Room,
     batch::{Batch, Origin},
@@ -17,6 +17,10 @@ use warren_model::{
 
 use super::{Context, clocks::Clocks, room_log::LoggedRoom, shared::Shared};
 use crate::limits::HISTORY_YOUNG;
+
+/// How far behind the node's time may be if it was taken from a neighbour's message. Such a message can wait
+/// so long for this node after it got its timestamp.
+const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
 
 /// Time for which the report of an age may have travelled. So the earlier start of a node may have had a message
 /// that seems to be from the first moments of this one. The bound is fixed, since an exchange can pause for long.

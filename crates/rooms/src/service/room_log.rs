@@ -18,7 +18,10 @@ mod undelivered;
 mod unreadable;
 mod values;
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 use warren_base::{
@@ -31,7 +34,7 @@ use warren_base::{
 use warren_gossip::internal::spans::SequenceNumber;
 use warren_history::{
     Entry, ExpiryContext, Found, History, StoredMessage, Write,
-    limits::{CACHE_BYTES, HISTORY_SYNC_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
+    limits::{HISTORY_SYNC_BYTES, RUNS},
 };
 use warren_model::{
     Content, Keep, Message, MessageId, Room, Timestamp,
@@ -52,6 +55,16 @@ use super::{
     privacy::{Privacy, decode_stored},
 };
 use crate::{Settings, endings, order::Order};
+
+/// Minimum interval between two warnings that retained values were evicted.
+const RETAINED_REPORT: Duration = Duration::from_secs(10);
+
+/// Bytes of `--keep-bytes` that each run beyond [`RUNS`] takes, as measured with authors who write one
+/// message each.
+pub(super) const RUN_BYTES: usize = 450;
+
+/// Bytes of the latest messages that stay in memory beside a database, for readers that are slightly behind.
+pub(super) const CACHE_BYTES: usize = 1024 * 1024;
 
 /// The budget for the messages that wait for earlier ones, in all rooms together, is
 /// `max(ORDER_BYTES, keep_bytes / ORDER_BUDGET_DIVISOR)`, where `keep_bytes` is the value of `--keep-bytes`.

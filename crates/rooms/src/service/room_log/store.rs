@@ -3,7 +3,11 @@
 //!
 //! The `Archive` passes writes and queries to the database's thread.
 
-use std::{io, path::Path, time::Instant};
+use std::{
+    io,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
@@ -16,8 +20,7 @@ use warren_base::{
 use warren_gossip::internal::{Router, TopicId, message_id, spans::Spans};
 use warren_history::{
     Archive, ArchiveEvent, Counts, Database, Entry, History, Import, Ledger, Opened, Opener, Query, Storage,
-    StoredRoom, Write, disk,
-    limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
+    StoredRoom, Write, disk, limits::HISTORY_SAVE,
 };
 use warren_model::{
     Mask, Room, Timestamp,
@@ -40,6 +43,14 @@ use crate::{
         privacy::{Privacy, decode_batch},
     },
 };
+
+/// The delay after a start before stored messages first expire. It leaves time to correct a mistyped
+/// `--keep`.
+const FIRST_EXPIRY: Duration = Duration::from_secs(15);
+
+/// Maximum bytes of edits and deletions that wait for a disk that cannot be written: about a thousand
+/// deletions.
+const UNSTORED_REPLACEMENT_BYTES: usize = 1 << 20;
 
 /// The state that only a node with a history on disk has.
 pub(super) struct Store {

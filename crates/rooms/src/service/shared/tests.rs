@@ -105,11 +105,10 @@ fn the_log_holds_a_message_until_the_one_before_it_has_come() {
 #[cfg(feature = "history")]
 fn beside_a_disk_the_runs_of_new_identities_take_their_memory_from_the_cache() {
     use warren_base::{hash::sha256, testing::TestDir};
-    use warren_history::{
-        Entry,
-        limits::{CACHE_BYTES, RUN_BYTES, RUNS},
-    };
+    use warren_history::{Entry, limits::RUNS};
     use warren_model::envelope::Key;
+
+    use crate::service::room_log::{CACHE_BYTES, RUN_BYTES};
     let dir = TestDir::new();
     let settings = Settings { history_dir: Some(&dir.0), ..Settings::in_memory(16 << 20) };
     with_settings(&settings, |Rooms { shared, .. }, _| {
