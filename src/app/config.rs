@@ -1,7 +1,7 @@
 //! Turns options into settings: the command line and the configuration file go in, and a validated [`Config`]
 //! or one clear error comes out.
 //!
-//! `cli` parses the options into strings, and `engine::settings` defines the validated types. This module
+//! `cli` parses the options into strings, and `warren_engine::settings` defines the validated types. This module
 //! runs at the start, and again for each reload.
 
 pub(super) mod file;

@@ -1,4 +1,5 @@
-//! Values as people type and paste them, given to the built program. `crates/model/src/spelling/tests.rs` has their many forms.
+//! Values as people type and paste them, given to the built program. `crates/model/src/spelling/tests.rs` has their
+//! many forms.
 
 use std::path::Path;
 

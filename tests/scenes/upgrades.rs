@@ -44,7 +44,8 @@ const DISK: &[&str] = &["--history", "history", "--sync", "lazy"];
 /// The history file of that state, which has the messages of both authors.
 const HISTORY_FILE: &[u8] = include_bytes!("../released/state/0.2/ada/history/00000000.log");
 
-/// Returns the recorded history file with only the chat messages of some authors. `crates/history/src/disk.rs` describes its format.
+/// Returns the recorded history file with only the chat messages of some authors. `crates/history/src/disk.rs`
+/// describes its format.
 fn history_file(authors: &[&OldAuthor]) -> Vec<u8> {
     let (magic, mut records) = HISTORY_FILE.split_at("warren history 1\n".len());
     let mut file = magic.to_vec();

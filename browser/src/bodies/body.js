@@ -1,4 +1,5 @@
-// The reference to a large value, and its bytes as peers exchange them: crates/model/src/large.rs and crates/engine/src/api/payload.rs.
+// The reference to a large value, and its bytes as peers exchange them: crates/model/src/large.rs and
+// crates/engine/src/api/payload.rs.
 import { chacha20 } from "@noble/ciphers/chacha.js";
 import { Cursor, EMPTY, bigEndian, chunks, concat, ensure, equal, number, text, utf8 } from "../bytes.js";
 import { hash } from "../keys.js";

@@ -1,5 +1,5 @@
-// Lets a picture or video be attached only if it is known to carry no location, as crates/engine/src/files/photo.rs does for a
-// node. The page has room for fewer formats, and refuses the others.
+// Lets a picture or video be attached only if it is known to carry no location, as crates/engine/src/files/photo.rs
+// does for a node. The page has room for fewer formats, and refuses the others.
 import { refuseUnless } from "../tasks.js";
 import { cleanMovie, latin1 } from "./movie.js";
 

@@ -1,5 +1,6 @@
-// Reduces an MP4 or QuickTime file to its sound and its H.264 or H.265 frames, as crates/engine/src/files/photo/boxes.rs does.
-// Nothing may move, so a box that is not needed becomes unused space, and other data becomes zeros.
+// Reduces an MP4 or QuickTime file to its sound and its H.264 or H.265 frames, as
+// crates/engine/src/files/photo/boxes.rs does. Nothing may move, so a box that is not needed becomes unused space, and
+// other data becomes zeros.
 
 /** @typedef {{ kind: string, start: number, content: number, end: number }} Box A box of ISO/IEC 14496-12. */
 

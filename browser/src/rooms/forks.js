@@ -1,4 +1,4 @@
-// What the forks of a private room add to its notice: crates/private/src/access/forks.rs and crates/private/src/notice/merging.rs in crates/private/src.
+// What the forks of a private room add to its notice: access/forks.rs and notice/merging.rs in crates/private/src.
 // The rules must be exactly those of an owner, or the page would wait for a merge that no owner makes. Pure.
 import { equal, number } from "../bytes.js";
 import * as limits from "../limits.js";

@@ -1,4 +1,5 @@
-// `warren:ROOM?p&a=ADDR#SECRET`: crates/model/src/invitation.rs and crates/model/src/invitation/secret.rs. No error quotes a secret.
+// `warren:ROOM?p&a=ADDR#SECRET`: crates/model/src/invitation.rs and crates/model/src/invitation/secret.rs. No error
+// quotes a secret.
 import { Cursor, base64url, ensure, equal, fromBase64url, number } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";

@@ -1,4 +1,5 @@
-// Which key signs the notices of a room: crates/private/src/lineage.rs and docs/design/succession.md. Keys are hexadecimal. Pure.
+// Which key signs the notices of a room: crates/private/src/lineage.rs and docs/design/succession.md. Keys are
+// hexadecimal. Pure.
 import { EMPTY, bigEndian, concat, equal, fromHex, hex } from "../bytes.js";
 import { isSigned } from "../keys.js";
 import * as limits from "../limits.js";

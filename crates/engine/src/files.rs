@@ -1,5 +1,5 @@
 //! File handling for transfers, which send files to a single peer. It packs folders into archives, and
-//! chooses safe names for received files. Basic reads and writes are re-exported from `warren_base::files`.
+//! cleans pictures. Basic reads and writes are re-exported from `warren_base::files`.
 
 pub mod archive;
 pub mod backup_mark;

@@ -1,4 +1,4 @@
-//! Splits an envelope into parts, so that a gossip [link](warren::net::gossip::link) can omit the bytes that
+//! Splits an envelope into parts, so that a gossip [link](warren_gossip::internal::link) can omit the bytes that
 //! the other end already knows, and joins the parts again. `names` rarely change between an author's
 //! messages, `counters` change little, and `rest` is new each time. The numbers below are the protobuf tags
 //! of the [envelope](super::envelope).

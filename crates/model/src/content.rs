@@ -1,7 +1,7 @@
 //! The content of a message: chat text for people, or data for programs. Data is published under a
 //! [`Subject`], and subscribers select subjects with a [`Pattern`].
 //!
-//! Data from the MQTT server belongs to a series, which `engine::rooms::series` defines.
+//! Data from the MQTT server belongs to a series, which [`crate::series`] defines.
 
 use std::{fmt, str::FromStr, sync::Arc};
 

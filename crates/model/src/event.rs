@@ -55,7 +55,7 @@ pub enum Event {
     /// Messages of one room from before this node joined it, or from while the node was offline, the oldest
     /// first. One event has either chat with its attachments, or other data.
     ///
-    /// A slow reader does not receive this event, and can use `Command::History` instead.
+    /// A slow reader does not receive this event, and can ask for the history instead.
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
@@ -209,7 +209,7 @@ pub struct WhoAmI {
 /// How a pairing has ended.
 #[derive(Clone, Debug)]
 pub struct PairOutcome {
-    /// The number from `Answer::Pairing`, which ties the outcome to its command.
+    /// The number that the node gave the pairing in its answer, which ties the outcome to its request.
     pub number: u32,
     /// The new contact with its local name, if the pairing has made one.
     pub contact: Option<(PeerId, Nick)>,

@@ -24,7 +24,7 @@ pub const ATTACHMENT: &str = "attachment";
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PayloadId {
     /// Size of the payload in bytes, never 0. A peer may claim more than
-    /// [`warren::engine::limits::LARGE_BYTES`].
+    /// the engine's `LARGE_BYTES`.
     pub size: usize,
     /// SHA-256 of the hashes of the large payload's pieces. In a private room, the pieces are encrypted.
     pub hash: [u8; 32],
@@ -34,7 +34,7 @@ pub struct PayloadId {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Large {
     /// Size of the payload in bytes, never 0. A peer may claim more than
-    /// [`warren::engine::limits::LARGE_BYTES`].
+    /// the engine's `LARGE_BYTES`.
     pub size: usize,
     /// See [`PayloadId::hash`].
     pub hash: [u8; 32],
@@ -80,7 +80,7 @@ impl Large {
     }
 
     /// Encodes the reference for the wire or a file. The media type and the name must have at most
-    /// [`warren::engine::api::limits::LARGE_LABEL_BYTES`] each.
+    /// the engine's `LARGE_LABEL_BYTES` each.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let key = self.key.as_ref().map_or(&[][..], |key| key);

@@ -1,4 +1,4 @@
-//! Limits of names, messages, invitations and cursors.
+//! Limits of names, messages, invitations and cursors, and those that several crates share.
 
 use std::time::Duration;
 

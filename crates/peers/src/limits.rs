@@ -1,4 +1,4 @@
-//! Limits on which peers the connection manager dials and keeps.
+//! Limits on which peers a node looks for, dials and keeps.
 
 use std::time::Duration;
 
@@ -89,6 +89,8 @@ const _: () = assert!(CANDIDATES > DHT_PROVIDERS_PER_KEY);
 
 const _: () = assert!(ROOM_LINKS >= 2 * ROOM_NEIGHBOURS && ROOM_LINKS < CONNECTIONS_LOW);
 
+// ---- the Kademlia DHT ---------------------------------------------------------------------------
+
 /// Delay between the first two announcements of a room. It doubles each time, up to [`DHT_PROVIDE_MOST`].
 ///
 /// An announcement goes to `DHT_REPLICATION` nodes, and dials those that are not neighbours, which costs
@@ -125,6 +127,8 @@ const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs()
 const _: () = assert!(DHT_LOOKUP_FIRST.as_secs() < DHT_LOOKUP_MOST.as_secs());
 
 const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs());
+
+// ---- other paths and pairings -------------------------------------------------------------------
 
 /// For how long a new relayed connection is reported as one that may still become direct. The first attempt
 /// and the first guessing of ports have usually ended by then, and later attempts rarely succeed.

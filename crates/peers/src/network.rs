@@ -19,6 +19,7 @@ pub trait Network {
     fn close(&mut self, connection: ConnectionId);
     /// Returns the protocols that run on the connections.
     fn protocols(&self) -> &dyn Protocols;
+    /// Like [`Self::protocols`], for changes.
     fn protocols_mut(&mut self) -> &mut dyn Protocols;
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use warren_base::faults::FaultList;
 
-/// The settings from which [`PrivateRooms`](warren::PrivateRooms) is created.
+/// The settings from which [`PrivateRooms`](crate::PrivateRooms) is created.
 pub struct PrivateSettings<'a> {
     /// Whether the node sends bare text instead of envelopes, and so has no private rooms.
     pub is_plain: bool,

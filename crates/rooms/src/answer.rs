@@ -22,7 +22,7 @@ pub struct RoomInfo {
     pub mesh: usize,
 }
 
-/// The result of [`Handle::retained`].
+/// The result of [`Rooms::list_retained`](crate::Rooms::list_retained).
 #[derive(Debug)]
 pub enum Retained {
     /// The next retained messages and deletions, oldest first, and the walk from which to continue. Each

@@ -2,7 +2,7 @@
 //!
 //! Each reader has its own queue, limited by count and by bytes. A room's messages that do not fit are read from
 //! the history later: see [`Feed`]. Other events are dropped and counted, and the reader receives the count in
-//! their place. The bus also holds a little of the node's state, such as its rooms, so that a `Handle` can read
+//! their place. The bus also holds a little of the node's state, such as its rooms, so that a client can read
 //! that state without waiting for the node.
 
 mod broker;

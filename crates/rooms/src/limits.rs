@@ -1,4 +1,4 @@
-//! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
+//! Limits of clocks, members, authors, readers, and the order in which messages are delivered.
 
 use std::time::Duration;
 
@@ -151,6 +151,8 @@ const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 /// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a
 /// commit.
 pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
+
+// ---- clients and their readers ------------------------------------------------------------------
 
 /// Maximum number of events queued for one slow reader. Further events are dropped and counted.
 pub const EVENTS: usize = 8192;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use warren_model::{Pattern, event::WholeEnvelope};
 
-/// The argument of [`Handle::log_page`](super::Handle::log_page).
+/// The argument of [`Rooms::log_page`](crate::Rooms::log_page).
 #[derive(Debug)]
 pub struct LogRequest {
     pub offsets: Range<u64>,
@@ -12,7 +12,7 @@ pub struct LogRequest {
     pub patterns: Option<Vec<Pattern>>,
 }
 
-/// The result of [`Handle::log_page`](super::Handle::log_page).
+/// The result of [`Rooms::log_page`](crate::Rooms::log_page).
 #[derive(Debug)]
 pub struct LogPage {
     /// The messages at these offsets, each as it was sent.

@@ -1,4 +1,4 @@
-//! Options of `Command::History` that shape a page of the history.
+//! The options that shape a page of the history.
 
 use warren_model::{Content, Pattern};
 

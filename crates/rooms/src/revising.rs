@@ -16,7 +16,7 @@ pub struct ReviseRequest {
     pub selector: MessageSelector,
     /// What to do with the message.
     pub action: ReviseAction,
-    /// The node's answer to the first step, which the `Handle` fills in.
+    /// The node's answer to the first step, which the client fills in.
     pub found: Option<Box<FoundMessage>>,
 }
 

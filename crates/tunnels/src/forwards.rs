@@ -124,7 +124,7 @@ impl Forwards {
         &self.file
     }
 
-    /// See `ForwardCommand::Networks`.
+    /// See [`ProxyNode::known_networks`].
     pub fn networks(&mut self, router: PeerId, reported: Option<&str>) -> &str {
         if let Some(reported) = reported {
             self.networks.set(router, reported);

@@ -337,7 +337,7 @@ impl Tunnels {
         &mut self.forwards
     }
 
-    /// Opens a channel to a peer's service, for `TunnelCommand::Open`. The frontend is refused as busy if
+    /// Opens a channel to a peer's service. The frontend is refused as busy if
     /// the tunnels hold too much memory, or if the channel cannot be passed to a tunnel.
     pub fn open(&mut self, open: OpenChannel<Duplex>, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
@@ -388,7 +388,7 @@ impl Tunnels {
         Err(refusal(&peer, peer, &service, reason))
     }
 
-    /// Registers a frontend's service, for `TunnelCommand::Serve`.
+    /// Registers a frontend's service.
     pub fn serve(
         &mut self,
         service: Service,

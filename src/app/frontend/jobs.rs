@@ -15,7 +15,7 @@
 //!   |<========= wire: job, files, streams, results, exit ========>|
 //! ```
 //!
-//! The node's loop owns the state that outlasts a call: tags, holds and failures (see `engine::boards`).
+//! The node's loop owns the state that outlasts a call: tags, holds and failures (see `warren_engine::boards`).
 //!
 //! - `caller`: describes the job, uploads its files, and streams its input and outputs.
 //! - `hold`: keeps one board while a local command runs several jobs.

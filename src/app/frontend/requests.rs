@@ -1,5 +1,5 @@
 //! Serves the upgrades by which local programs send requests and answer them. docs/reference/json.md has their side,
-//! and `engine::requests` the format between nodes.
+//! and `warren_engine::requests` the format between nodes.
 //!
 //! - This file sends the requests of a client, one at a time.
 //! - `any`: chooses a device for a request that names none.

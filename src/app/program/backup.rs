@@ -1,7 +1,7 @@
 //! Implements `warren backup` and `warren restore`.
 //!
 //! This module finds the node's files from the options, opens the backup file or stream, and prints a
-//! summary. `engine::backup` reads and writes the backup itself.
+//! summary. `warren_engine::backup` reads and writes the backup itself.
 
 use std::{
     fs::{self, File},

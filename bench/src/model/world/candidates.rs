@@ -1,4 +1,5 @@
-//! Whom a node wants to be connected with: warren's `crates/peers/src/peering/candidates.rs`, for one room without a local network.
+//! Whom a node wants to be connected with: warren's `crates/peers/src/peering/candidates.rs`, for one room without a
+//! local network.
 
 use warren::internal::limits;
 

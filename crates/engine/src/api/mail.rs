@@ -1,4 +1,4 @@
-//! The commands, answers and events of direct messages, which the code also calls mail.
+//! The commands of direct messages, which the code also calls mail.
 //!
 //! A sent message waits in this node's outbox until it is delivered.
 

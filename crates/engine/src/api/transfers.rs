@@ -1,4 +1,4 @@
-//! The commands and states of file transfers between two peers, as frontends see them.
+//! The commands of file transfers between two peers.
 
 use warren_model::PeerName;
 

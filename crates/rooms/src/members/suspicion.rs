@@ -4,7 +4,7 @@
 //! and sends the room a question about it. The member is removed unless it answers with an announcement. So a
 //! quiet room has no traffic for this, and a question about a live member achieves nothing.
 //!
-//! A member with a [pulse](warren::engine::pulse), which means that it sends heartbeats, has less time to
+//! A member with a pulse, which means that it sends heartbeats, has less time to
 //! answer, and can be suspected even while it is connected.
 //!
 //! A member that can send but not receive misses heartbeats, and so asks the room about neighbours that are

@@ -104,7 +104,8 @@ pub(super) fn report_if_withheld(room: &Room, batch: &Batch, shared: &Shared) {
 
 /// Whether a fetched message is delivered like a live one, and not as history.
 ///
-/// It must [seem new](seems_new). A neighbour could claim any age for a replay, so one of three witnesses has to agree with that age:
+/// It must [seem new](seems_new). A neighbour could claim any age for a replay, so one of three witnesses has to agree
+/// with that age:
 ///
 /// | Witness | Condition |
 /// |---|---|

@@ -1,4 +1,4 @@
-//! Tells the node's ports which jobs they have to expect (see `engine::local_ports`).
+//! Tells the node's ports which jobs they have to expect (see `warren_tunnels::local_ports`).
 
 use std::{
     fs::DirBuilder,

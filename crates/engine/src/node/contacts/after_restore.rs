@@ -21,8 +21,8 @@ use super::{Contacts, Context};
 use crate::logs;
 
 /// How long a restored node doubts members, from the first connection of a doubted one on. That is enough to
-/// find the informants that are online, also in the mainline DHT. Then the doubts end, since a doubted device may be the owner's
-/// only way in.
+/// find the informants that are online, also in the mainline DHT. Then the doubts end, since a doubted device may be
+/// the owner's only way in.
 const INFORMANT_PATIENCE: Duration = Duration::from_mins(5);
 
 /// Interval at which the node looks for informants during that time.

@@ -1,6 +1,6 @@
 //! Applies the terms of a board to its calls, answers its holder, and limits the time of a job.
 //!
-//! The node owns the terms, and ends a hold whose holder is silent (see `engine::boards`).
+//! The node owns the terms, and ends a hold whose holder is silent (see `warren_engine::boards`).
 
 use std::{
     io::Read,
