@@ -75,6 +75,13 @@ pub struct Standing {
     pub is_winner_early: bool,
 }
 
+impl Standing {
+    /// Whether another message is the subject's current one.
+    pub fn has_lost(&self) -> bool {
+        self.winner_offset.is_some() || self.winner.1.run != 0
+    }
+}
+
 impl Default for Standing {
     /// A message that is not retained is never superseded.
     fn default() -> Self {

@@ -327,6 +327,36 @@ fn a_restored_hub_learns_its_later_settings_from_a_leaf() {
 }
 
 #[test]
+fn a_setting_that_a_leaf_returns_takes_no_reader_back_from_a_later_one() {
+    simulate(|world| {
+        let [hub, member] = private_room(world, [REMEMBER; 2]);
+        let site = Site::with_hub(world, hub);
+        let hub = &site.hub;
+        let valve = site.leaf(world, "valve", REMEMBER);
+        let mut follower = member.follow(world);
+        retain(world, hub, "all/mode", "1");
+        world.run_for(seconds(2));
+        back_up(world, hub);
+        retain(world, hub, "all/mode", "2");
+        world.poll_until("the leaf has it", |world| retained(world, &valve, "all/mode") == "2");
+        world.stop(valve.machine);
+        retain(world, hub, "all/mode", "3");
+        read_until(world, &follower, "3");
+        world.stop(member.machine);
+
+        restore(world, hub);
+        valve.start(world);
+        world.poll_until("the leaf has returned it", |world| retained(world, hub, "all/mode") == "2");
+        member.start(world);
+        follower.resume(world);
+        world.poll_until("the hub has the latest", |world| retained(world, hub, "all/mode") == "3");
+        send(world, hub, "all/do", "end");
+        read_until(world, &follower, "end");
+        assert_eq!(follower.texts(world), ["1", "2", "3", "end"]);
+    });
+}
+
+#[test]
 fn a_removed_leaf_reminds_its_restored_hub() {
     simulate(|world| {
         let site = Site::new(world);

@@ -33,6 +33,9 @@ pub(super) fn presented_value(room: &Room, entry: &Entry, shared: &Shared) -> Op
 pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
     present_with_repeats(room, batch, shared);
     repeats::hide(room, batch, shared);
+    if features::LEAVES.is_built {
+        repeats::hide_outdated_setting(room, batch, shared);
+    }
 }
 
 fn present_with_repeats(room: &Room, batch: &mut Batch, shared: &Shared) {

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use warren_history::Hour;
 use warren_model::{
-    Content, Room,
+    Content, Message, Room,
     batch::{Batch, Crossing},
     cursor::SourceRange,
     dating::{Steady, millis},
+    leaf,
     provenance::{Epoch, Provenance, Source},
 };
 
@@ -110,4 +111,20 @@ pub(super) fn hide(room: &Room, batch: &mut Batch, shared: &Shared) -> Option<()
     message.taken_ms = Some(taken_ms.into());
     batch.message = Some(message);
     Some(())
+}
+
+/// Removes a setting that a leaf has returned to its restored hub, if another value has won. Readers have had the
+/// original from a member, or a gap for the restore, and must not go back to it.
+pub(super) fn hide_outdated_setting(room: &Room, batch: &mut Batch, shared: &Shared) {
+    // At a hub and its members, only a returned setting is for leaves and has also crossed a link.
+    let is_returned = |message: &Message| {
+        message.taken_ms.is_some()
+            && message.content.data().is_some_and(|data| leaf::is_downward(data.subject.as_str()))
+    };
+    if batch.standing.has_lost()
+        && batch.message.as_deref().is_some_and(is_returned)
+        && shared.membership.leaf(room).is_none()
+    {
+        batch.message = None;
+    }
 }
