@@ -11,6 +11,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit, setrlimit};
+use socket2::{Domain, Socket, Type};
 
 use super::{Machine, connect, echo, is_echoed};
 use crate::net::{Dir, LOOK, Node, PATIENCE, finish, free_port, until};
@@ -161,9 +162,29 @@ fn an_answer_comes_from_the_address_that_was_asked() {
     }
 }
 
+/// Occupies a port of 127.0.0.1 with a socket that refuses all clients, so that no other test serves there.
+fn closed_ipv4_port(kind: Type, port: u16) -> Option<Socket> {
+    let socket = Socket::new(Domain::IPV4, kind, None).expect("a socket");
+    let addr = SocketAddr::from(([127, 0, 0, 1], port)).into();
+    socket.bind(&addr).ok()?;
+    if kind == Type::DGRAM {
+        socket.connect(&addr).expect("connects");
+    }
+    Some(socket)
+}
+
 #[test]
 fn loopback_has_both_families_at_both_ends() {
-    let (listener, server) = (TcpListener::bind("[::1]:0").expect("binds"), udp("[::1]:0"));
+    let (listener, _closed) = until("a TCP port", || {
+        let listener = TcpListener::bind("[::1]:0").expect("binds");
+        let closed = closed_ipv4_port(Type::STREAM, listener.local_addr().expect("bound").port())?;
+        Some((listener, closed))
+    });
+    let (server, _closed) = until("a UDP port", || {
+        let server = udp("[::1]:0");
+        let closed = closed_ipv4_port(Type::DGRAM, server.local_addr().expect("bound").port())?;
+        Some((server, closed))
+    });
     let port = listener.local_addr().expect("bound").port();
     let (ada, pi) = pair(&[&port, &udp_port(&server)]);
     let (_tcp, tcp_addr) = ada.forward(&pi, format!("localhost:{port}"));
