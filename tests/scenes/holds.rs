@@ -193,28 +193,6 @@ fn both_ends_count_the_time_limit_without_each_other() {
 }
 
 #[test]
-fn a_command_that_ends_out_of_reach_succeeds_only_if_the_board_has_kept_its_hold() {
-    simulate_seeds(effort(1, 12), |world, seed| {
-        let mut scene = Scene::new(world, seed, &[]);
-        scene.begin(Fault::Cut, Duration::ZERO);
-        let delay = seconds(scene.rng.u64(..60));
-        scene.assert_held_for(delay);
-        if seed % 3 == 0 {
-            scene.world.ok(scene.board.machine, json!({"cmd": "release"}));
-        }
-        scene.world.close_input(scene.hold);
-        scene.world.run_for(if seed % 3 == 2 { SILENT_HOLD } else { RECOVERY });
-        scene.end(Fault::Cut);
-        scene.assert_handover_within(RECOVERY);
-        match seed % 3 {
-            0 => scene.assert_exit(125, "it was released while the board was out of reach"),
-            1 => scene.assert_exit(0, "waiting for cy to confirm the hold"),
-            _ => scene.assert_exit(125, "the board has not answered for 10 minutes"),
-        }
-    });
-}
-
-#[test]
 fn a_holder_that_was_released_in_its_absence_fails_even_if_its_command_ends_at_its_return() {
     simulate_seeds(1, |world, seed| {
         let mut scene = Scene::new(world, seed, &[]);

@@ -1,15 +1,13 @@
 //! Whether this board is held or drained, and the state file that keeps both over a reboot. This module takes
 //! the time as an argument.
 //!
-//! A hold ends when its holder reports that its command has stopped, or when the holder is silent and the command must
-//! have stopped (see [`lease_time`]). The time of day plays no part, and after a start the board counts from the
-//! beginning.
+//! A hold ends when its holder reports that its command has stopped, or when the command must have stopped (see
+//! [`lease_time`]). The time of day plays no part, and after a start the board counts from the beginning.
 //!
 //! ```text
 //! warren board 1
 //! drained
 //! hold PEER ID
-//! released        the board's owner has ended that hold
 //! ```
 
 use std::{
@@ -29,7 +27,7 @@ use crate::{
 
 const HEADER: &str = "warren board 1";
 
-/// Maximum size of the file, which has four short lines.
+/// Maximum size of the file, which has three short lines.
 const FILE_BYTES: u64 = 1024;
 
 pub(crate) struct Availability {
@@ -51,10 +49,8 @@ struct Held {
     known_limit: Option<Duration>,
     /// When the board is free unless the hold is renewed.
     free_at: Instant,
-    /// Whether the hold is over, so that it has no more jobs. A heartbeat then means that the command is still stopping.
+    /// Whether the hold is over, so that it has no more jobs and is not renewed.
     is_ending: bool,
-    /// Whether the board's owner has ended the hold.
-    is_revoked: bool,
 }
 
 impl Availability {
@@ -70,8 +66,6 @@ impl Availability {
         for (_, line) in text_input::entries(&text_input::decode(&bytes.unwrap_or_default())) {
             if let Some(hold) = parse_hold(line) {
                 availability.held = Some(Held::new(hold, Duration::ZERO, None, now));
-            } else if let ("released", Some(held)) = (line, &mut availability.held) {
-                held.revoke();
             } else if line == "drained" {
                 availability.is_drained = true;
             } else if line != HEADER {
@@ -106,13 +100,12 @@ impl Availability {
         })
     }
 
-    /// Ends the hold for the board's owner, and returns whether there is one. A holder that is in reach stops its
-    /// command first. For one that has been silent for [`STOP_TIME`], the owner vouches.
+    /// Ends the hold for the board's owner, and returns whether there is one. A holder that is in reach gets the
+    /// time to stop its command. For one that has been silent for that time, the owner vouches.
     pub(crate) fn revoke(&mut self, now: Instant) -> bool {
         let Some(held) = &mut self.held else { return false };
-        held.revoke();
+        held.free_at = held.renewed_at + STOP_TIME;
         self.begin_ending("was released");
-        self.on_change();
         self.poll(now);
         true
     }
@@ -152,12 +145,8 @@ impl Availability {
     pub(super) fn resume(&mut self, hold: Hold, age: Duration, known_limit: Option<Duration>, now: Instant) {
         if let Some(held) = &mut self.held
             && held.hold == hold
+            && !held.is_ending
         {
-            if held.is_ending {
-                held.renewed_at = now;
-                held.free_at = held.free_at.max(now + STOP_TIME);
-                return;
-            }
             let counted_age = held.age.saturating_add(now.saturating_duration_since(held.renewed_at));
             *held = Held::new(hold, age.max(counted_age), known_limit, now);
             self.poll(now);
@@ -221,9 +210,6 @@ impl Availability {
         if let Some(Hold { holder, id }) = self.hold() {
             text += &format!("hold {holder} {id}\n");
         }
-        if self.held.as_ref().is_some_and(|held| held.is_revoked) {
-            text += "released\n";
-        }
         // A file that was unreadable at the start accepts writes only after this. The present state replaces it.
         self.file.take_recovered();
         self.file.write(text.into_bytes());
@@ -234,13 +220,7 @@ impl Availability {
 impl Held {
     fn new(hold: Hold, age: Duration, known_limit: Option<Duration>, now: Instant) -> Self {
         let free_at = now + lease_time(age, known_limit) + STOP_TIME;
-        Held { hold, renewed_at: now, age, known_limit, free_at, is_ending: false, is_revoked: false }
-    }
-
-    fn revoke(&mut self) {
-        self.is_ending = true;
-        self.is_revoked = true;
-        self.free_at = self.renewed_at + STOP_TIME;
+        Held { hold, renewed_at: now, age, known_limit, free_at, is_ending: false }
     }
 }
 
@@ -267,28 +247,6 @@ mod tests {
         after.poll(now + ABSENCE);
         assert_eq!(after.hold(), Some(hold));
         after.poll(now + ABSENCE + STOP_TIME);
-        assert_eq!(after.hold(), None);
-        smol::future::block_on(after.file.flush());
-    }
-
-    #[test]
-    fn a_released_hold_stays_over_after_a_restart_and_keeps_the_board_while_its_holder_is_heard() {
-        let dir = TestDir::new();
-        let path = dir.0.join("board");
-        let mut now = Instant::now();
-        let hold = Hold { holder: peer(1), id: 7 };
-        let mut before = Availability::open(Some(&path), &FaultList::default(), now);
-        before.take(hold, None, now);
-        assert!(before.revoke(now));
-        smol::future::block_on(before.file.flush());
-        let mut after = Availability::open(Some(&path), &FaultList::default(), now);
-        for _ in 0..100 {
-            now += STOP_TIME / 2;
-            after.poll(now);
-            after.renew(hold, now);
-            assert!(after.terms().is_hold_ending);
-        }
-        after.poll(now + STOP_TIME);
         assert_eq!(after.hold(), None);
         smol::future::block_on(after.file.flush());
     }

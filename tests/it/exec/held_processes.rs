@@ -1,18 +1,13 @@
 //! However a hold ends, no process of its command is left when the next holder gets the board. Each seed draws a tree
 //! of processes.
 
-use std::{
-    fs,
-    os::unix::process::CommandExt,
-    process::{Command, Stdio},
-    thread,
-};
+use std::{fs, os::unix::process::CommandExt, process::Stdio, thread};
 
 use fastrand::Rng;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use warren_base::testing::effort;
 
-use super::{Machine, assert_fails, assert_prints};
+use super::Machine;
 use crate::net::{Dir, PATIENCE, Program, until};
 
 /// The ways in which a shell starts the script `@`: as a child, as an orphan, and both in a session of their own.
@@ -174,53 +169,4 @@ fn end_holds(ending: Ending, first_seed: u64) {
         assert_eq!(next.ends_within(PATIENCE), Some(0));
     }
     assert!(!pi.node.program.log().contains("its holder is silent"), "a holder has not released the board");
-}
-
-/// Starts a tool that ignores SIGTERM as another user, and prints its ID. With the argument `relay`, it then kills the
-/// tool at SIGALRM, as sudo does.
-const OTHER_USERS_TOOL: &str = "
-import os, signal, subprocess, sys
-signal.signal(signal.SIGTERM, signal.SIG_IGN)
-tool = subprocess.Popen(['sleep', '60'], user=4321)
-os.seteuid(4321)
-if sys.argv[1] == 'relay':
-    signal.signal(signal.SIGALRM, lambda *_: tool.kill())
-print(tool.pid, flush=True)
-sys.stdin.read()
-";
-
-/// Holds a board for [`OTHER_USERS_TOOL`], without the capability to signal that tool.
-fn hold_for_other_user(holder: &Machine, argument: &str) -> (Program, Pid) {
-    let mut command = Command::new("setpriv");
-    command.args(["--bounding-set=-kill", "--inh-caps=-kill", env!("CARGO_BIN_EXE_warren"), "hold", "--"]);
-    command.args(["/usr/bin/python3", "-c", OTHER_USERS_TOOL, argument]);
-    command.env("WARREN_CONTROL", holder.control()).stdin(Stdio::piped());
-    let mut hold = Program::spawn("hold", command, &holder.node.dir);
-    let tool = hold.next_line().and_then(|line| line.parse().ok()).expect("a process ID");
-    (hold, pid(tool))
-}
-
-#[test]
-#[ignore = "needs root and python3"]
-fn a_tool_of_another_user_is_killed_by_its_parent() {
-    let mut dev = Machine::developer(&[]);
-    let mut pi = dev.board("pi", &[]);
-    let (mut hold, tool) = hold_for_other_user(&dev, "relay");
-    pi.node.done("release", &[]);
-    assert_eq!(hold.ends_within(PATIENCE), Some(125));
-    assert!(fs::metadata(format!("/proc/{tool}")).is_err(), "{}", hold.log());
-}
-
-#[test]
-#[ignore = "needs root and python3"]
-fn a_tool_that_cannot_be_killed_fails_the_hold_and_keeps_the_board() {
-    let mut dev = Machine::developer(&[]);
-    let _pi = dev.board("pi", &[]);
-    let (mut hold, tool) = hold_for_other_user(&dev, "alone");
-    hold.close_input();
-    assert_eq!(hold.ends_within(PATIENCE), Some(125));
-    assert!(hold.log().contains(&format!("cannot be killed, have ended: {tool} (sleep)")), "{}", hold.log());
-    assert_fails(&dev.job(&["--wait", "1"], "echo ran"), 125, &["held: pi by dev"]);
-    kill_process(tool, Signal::KILL).expect("the tool runs");
-    assert_prints(&dev.job(&["--wait", "10"], "echo free"), "free\n");
 }

@@ -10,10 +10,7 @@ use warren_base::testing::effort;
 use warren_sim::in_virtual_time;
 
 use super::{Machine, assert_fails, assert_prints};
-use crate::{
-    control::Client,
-    net::{Node, PATIENCE, Program, finish_command},
-};
+use crate::net::{Node, PATIENCE, Program, finish_command};
 
 pub(super) const BOARD: [&str; 2] = ["--allow-exec", "room lab"];
 
@@ -169,45 +166,9 @@ fn a_hold_that_ends_during_a_reboot_frees_the_board_at_its_return() {
     let mut hold = dev.hold(&[]);
     pi.switch_off(true);
     hold.close_input();
-    hold.until_logged("waiting for pi to confirm the hold");
-    pi.boot("pi", &BOARD, &[&dev]);
     assert_eq!(hold.ends_within(PATIENCE), Some(0));
+    pi.boot("pi", &BOARD, &[&dev]);
     assert_prints(&dev.job(&["--wait", "25"], "echo free"), "free\n");
-}
-
-#[test]
-fn neither_a_failed_command_nor_an_interrupted_hold_waits_for_its_board() {
-    let mut dev = Machine::developer(&[]);
-    let mut boards = ["pi", "other"].map(|name| dev.board(name, &[]));
-    let [mut failing, mut interrupted] = ["pi", "other"].map(|name| dev.hold(&["--on", name]));
-    for board in &mut boards {
-        board.switch_off(true);
-    }
-    failing.write("exit 7\n");
-    interrupted.close_input();
-    assert_eq!(failing.ends_within(PATIENCE), Some(7));
-    interrupted.until_logged("waiting for other to confirm the hold");
-    interrupted.signal(Signal::TERM);
-    assert_eq!(interrupted.ends_within(PATIENCE), Some(125));
-    assert!(interrupted.log().contains("other has not confirmed"), "{}", interrupted.log());
-}
-
-#[test]
-fn a_released_board_waits_for_a_holder_in_reach_until_its_command_has_stopped() {
-    in_virtual_time(|| {
-        let mut dev = Machine::developer(&[]);
-        let pi = dev.board("pi", &[]);
-        let mut guard = Client::new(&dev.control());
-        guard.write("{\"upgrade\":\"any\",\"service\":\"/exec\",\"hold\":true}\n");
-        guard.until(|answer| answer.has("leftMs"));
-        assert_eq!(pi.run(&["release"]).code, Some(0));
-        guard.until(|answer| answer.has("lost"));
-        for _ in 0..3 {
-            assert_fails(&dev.job(&["--wait", "25"], "echo ran"), 125, &["held: pi by dev"]);
-        }
-        drop(guard);
-        assert_prints(&dev.job(&["--wait", "10"], "echo free"), "free\n");
-    });
 }
 
 #[test]
@@ -287,8 +248,7 @@ fn a_hold_fails_if_its_command_ends_while_the_board_denies_it() {
         let mut hold = dev.hold(&["--on", "pi"]);
         assert_eq!(pi.run(&["allow", "--undo", "room lab", "exec"]).code, Some(0));
         hold.write("sleep 20; exit 0\n");
-        // The board may deny its holder for a minute, while its runner restarts.
-        assert_eq!(hold.ends_within(3 * PATIENCE), Some(125));
+        assert_eq!(hold.ends_within(PATIENCE), Some(125));
         assert!(hold.log().contains("the board runs no jobs for this node any more"), "{}", hold.log());
     });
 }

@@ -68,7 +68,7 @@ pub(super) const RELEASE: Row = command("release", |_| Ok(Command::Board(BoardCo
         "release",
         "End the hold on this test board. A holder that is out of reach cannot be told, so make sure that its command has stopped.",
     )
-    .answer_template("the hold is over, and the board is free once the command has stopped, or the holder has been silent for 30 s and may still run it");
+    .answer_template("the hold is over, and the board is free within 30 s; a holder that is out of reach may still run its command");
 
 /// Number of columns in the table of devices.
 const COLUMNS: usize = 8;

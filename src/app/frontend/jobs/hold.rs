@@ -62,7 +62,7 @@ const PASSED: [(Caught, Signal); 4] = [
 /// The guard's last report.
 struct Outcome {
     code: u8,
-    /// Whether the guard goes on, to wait for the node's return or for a process that it cannot kill.
+    /// Whether the guard goes on, to wait for the node's return.
     is_guard_staying: bool,
 }
 
@@ -169,9 +169,10 @@ fn follow_guard(mut link: UnixStream, mut signals: Signals) -> Option<Outcome> {
                 WAS_INTERRUPTED.fetch_or(caught == Caught::Int, Ordering::Relaxed);
                 // A terminal sends the signals of its keys to the command too.
                 let is_from_keys = matches!(caught, Caught::Int | Caught::Quit) && is_in_foreground();
-                if let Some((_, signal)) = PASSED.iter().find(|(known, _)| *known == caught) {
+                if !is_from_keys && let Some((_, signal)) = PASSED.iter().find(|(known, _)| *known == caught)
+                {
                     // The guard may have just exited.
-                    let _ = link.write_all(&[if is_from_keys { 0 } else { signal.as_raw() as u8 }]);
+                    let _ = link.write_all(&[signal.as_raw() as u8]);
                 }
             }
         }

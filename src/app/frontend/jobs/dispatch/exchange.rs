@@ -17,7 +17,6 @@
 //!                         <-   HEARTBEAT, when the hold is stored
 //! HEARTBEAT ...           <->  HEARTBEAT ...
 //!                         <-   RELEASE, if the hold is ending; the holder calls again to learn that from the Greeting
-//! HEARTBEAT ...           ->   the command is still stopping, and the board waits
 //! RELEASE                 ->   the command has stopped; the board is free, and closes the call
 //! ```
 //!

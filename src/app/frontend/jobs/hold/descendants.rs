@@ -3,28 +3,12 @@
 //! A subreaper (see prctl(2)) becomes the parent of each descendant whose parent exits. So no process leaves its tree
 //! by forking twice or by starting a session, and it has no descendants once it has no children.
 
-use std::{
-    fs,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, thread, time::Duration};
 
-use rustix::{
-    io::Errno,
-    process::{self, Pid, Signal, WaitOptions},
-};
-
-use crate::app::frontend::jobs::caller::notices;
+use rustix::process::{self, Pid, Signal, WaitOptions};
 
 /// Pause between two rounds of killing. A process may have started another during a round.
 const KILL_PAUSE: Duration = Duration::from_millis(20);
-
-/// How long a parent such as sudo may take to kill a process of another user. sudo takes 2 s.
-const RELAY_TIME: Duration = Duration::from_secs(3);
-
-/// How long the killing may take before the processes that are left are reported.
-pub(super) const KILL_TIME: Duration = Duration::from_secs(5);
 
 /// Makes this process a subreaper.
 pub(super) fn adopt_orphans() {
@@ -41,8 +25,7 @@ pub(super) fn list() -> Vec<Pid> {
         return Vec::new();
     }
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others: Vec<Entry> =
-        entries.filter_map(|entry| Entry::read(parse_pid(entry.file_name().to_str()?)?)).collect();
+    let mut others: Vec<Entry> = entries.filter_map(|entry| Entry::read(&entry)).collect();
     let mut found = vec![own_id];
     let mut next = 0;
     while let Some(&parent) = found.get(next) {
@@ -59,50 +42,15 @@ pub(super) fn signal(processes: &[Pid], signal: Signal) {
     }
 }
 
-/// Does one round of killing, which has been going on for the time `elapsed`. `processes` are in the order of [`list`].
-///
-/// SIGKILL would take from a process of another user the only parent that can kill it. So its ancestors first get
-/// SIGALRM, at which sudo kills its command, and most other programs die.
-pub(super) fn kill(processes: &[Pid], elapsed: Duration) {
-    let mut relays = Vec::new();
-    for pid in processes.iter().rev() {
-        if elapsed < RELAY_TIME
-            && (relays.contains(pid) || process::test_kill_process(*pid) == Err(Errno::PERM))
-        {
-            relays.extend(Entry::read(*pid).map(|entry| entry.parent));
-        }
-    }
-    for pid in processes {
-        signal(&[*pid], if relays.contains(pid) { Signal::ALARM } else { Signal::KILL });
-    }
-}
-
-/// Returns the notice about processes that have outlasted [`KILL_TIME`].
-pub(super) fn describe_survivors(processes: &[Pid]) -> String {
-    let mut notice =
-        String::from("the board stays held until these processes, which cannot be killed, have ended:");
-    for pid in processes {
-        let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        notice += &format!(" {pid} ({})", name.trim_end());
-    }
-    notice
-}
-
 /// Kills and reaps all descendants but `spared`, and returns only when they are gone.
 pub(super) fn kill_all_except(spared: &[Pid]) {
-    let began_at = Instant::now();
-    let mut notice_at = Some(KILL_TIME);
     loop {
         let mut processes = list();
         processes.retain(|pid| !spared.contains(pid));
         if processes.is_empty() {
             return;
         }
-        let elapsed = began_at.elapsed();
-        kill(&processes, elapsed);
-        if notice_at.take_if(|at| *at <= elapsed).is_some() {
-            notices::print(&describe_survivors(&processes));
-        }
+        signal(&processes, Signal::KILL);
         thread::sleep(KILL_PAUSE);
         while let Ok(Some(_)) = process::wait(WaitOptions::NOHANG) {}
     }
@@ -115,14 +63,12 @@ struct Entry {
 }
 
 impl Entry {
-    fn read(pid: Pid) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    fn read(entry: &fs::DirEntry) -> Option<Self> {
+        let parse = |text: &str| Pid::from_raw(text.parse().ok()?);
+        let pid = parse(entry.file_name().to_str()?)?;
+        let stat = fs::read(entry.path().join("stat")).ok()?;
         // The fields after the program's name, which may contain anything, are the state and the parent.
         let after_name = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
-        Some(Entry { pid, parent: parse_pid(after_name.split_whitespace().nth(1)?)? })
+        Some(Entry { pid, parent: parse(after_name.split_whitespace().nth(1)?)? })
     }
-}
-
-fn parse_pid(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok()?)
 }

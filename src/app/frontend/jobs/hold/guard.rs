@@ -6,9 +6,9 @@
 //! warren hold                                            guard
 //! the command's input, the connection to the node   ->
 //! a JSON line with the command and the hold         ->
-//! the number of a signal, or 0 for a key's ...      ->
+//! the number of a signal ...                        ->
 //!                                                   <-   JSON lines with a `notice` ...
-//!                                                   <-   a JSON line with the `code`, when no process is left that can be killed
+//!                                                   <-   a JSON line with the `code`, when no process is left
 //! ```
 //!
 //! The command stays in the process group and at the terminal of `warren hold`. The guard leaves both, so that it

@@ -7,14 +7,10 @@
 //! any byte             ->
 //!                      <-   ok, with `leftMs`: how long the command may still run
 //!                      <-   ok, with the reason in `lost`, if the command must stop
-//! closes its side      ->   the command has stopped
-//!                      <-   ok, with `away`, repeated while the board does not answer
-//!                      <-   ok, with `kept` if the board still has the hold, or else with `lost`
-//!                      <-   the node releases the board, and closes the connection
+//! closes its side      ->   the command has stopped; the node releases the board, and closes the connection
 //! ```
 
 use std::{
-    future,
     net::Shutdown,
     pin::pin,
     time::{Duration, Instant},
@@ -58,7 +54,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// reboot it may also wait for its clock to be set, and so has all of [`ABSENCE`].
 const DENIAL: Duration = Duration::from_secs(60);
 
-/// How long a client whose command has stopped is kept waiting for the board's release. The board may be away.
+/// How long a client whose command has stopped is kept waiting for each answer of the board, which may be away.
 const FAREWELL_TIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Holder {
@@ -67,6 +63,8 @@ pub(super) struct Holder {
     id: u64,
     /// `None` while the board is away.
     call: Option<OpenCall>,
+    /// Since when the board has denied each call.
+    denied_since: Option<Instant>,
 }
 
 /// The end of a hold before that of its command.
@@ -78,7 +76,7 @@ struct Loss {
 
 impl Holder {
     pub(super) fn without_call(handle: Handle, board: PeerId, id: u64) -> Self {
-        Holder { handle, board, id, call: None }
+        Holder { handle, board, id, call: None, denied_since: None }
     }
 
     /// Answers a board's offer with this hold. Returns `None` unless the board confirms it.
@@ -99,14 +97,9 @@ impl Holder {
         let loss = or(answer_client(&lease, client), async { Some(self.keep(&lease).await) }).await;
         if let Some(loss) = loss {
             loss.report(client);
-            let stopped = async { while read_byte(client).await.is_some() {} };
-            or(stopped, self.delay_release(&lease)).await;
-        } else {
-            // Only a new call shows that the hold has outlasted the command. The old one may have an earlier answer.
-            match or(self.resume(&lease), report_absence(&lease, client)).await {
-                Ok(()) => write(client, answer().flag_if("kept", true).line()),
-                Err(loss) => loss.report(client),
-            }
+            while read_byte(client).await.is_some() {}
+        } else if let Some(loss) = self.find_unnoticed_loss(&lease).await {
+            loss.report(client);
         }
         let mut release = pin!(self.release());
         let is_released = timeout(FAREWELL_TIME, &mut release).await.is_some();
@@ -158,26 +151,18 @@ impl Holder {
         }
     }
 
-    /// Sends heartbeats for a lost hold, so that the board waits until the command has stopped. This never returns.
-    async fn delay_release(&mut self, lease: &Mutex<Lease>) {
-        loop {
-            Delay::new(HEARTBEAT_INTERVAL).await;
-            if let Some(call) = &self.call {
-                call.send(&[HEARTBEAT]);
-                if timeout(ANSWER_TIME, read_byte(&call.socket)).await.flatten().is_some() {
-                    continue;
-                }
-            }
-            self.call = self.call_board().await;
-            match &self.call {
-                Some(call) if call.greeting.kept_hold() == Some(self.id) => {
-                    call.request(Request::Resume(self.id, lease.lock().age()));
-                }
-                _ => break,
-            }
+    /// Asks a board that has been out of reach whether it still has the hold, which decides the exit code.
+    async fn find_unnoticed_loss(&mut self, lease: &Mutex<Lease>) -> Option<Loss> {
+        let silence = lease.lock().silence();
+        if self.call.is_some() && silence < ANSWER_TIME {
+            return None;
         }
-        self.call = None;
-        future::pending().await
+        if let Some(resumed) = timeout(FAREWELL_TIME, self.resume(lease)).await {
+            return resumed.err();
+        }
+        // A board that is away counts as rebooting, but one that keeps denying its holder does not.
+        let is_denied = self.denied_since.is_some_and(|since| since.elapsed() >= ANSWER_TIME);
+        is_denied.then_some(Loss { cause: Cause::Denied, is_board_free: false })
     }
 
     /// Replaces the call, and renews the lease over the new one.
@@ -204,14 +189,17 @@ impl Holder {
     }
 
     /// Calls the board until it greets. Returns `None` if it has withdrawn this node's permission.
-    async fn call_board(&self) -> Option<OpenCall> {
+    async fn call_board(&mut self) -> Option<OpenCall> {
         let began_at = Instant::now();
         let mut was_away = false;
         while was_away || began_at.elapsed() < DENIAL {
             let answer = timeout(ANSWER_TIME, OpenCall::open(&self.handle, self.board, Service::Exec)).await;
+            let denied_since = self.denied_since.take();
             match answer {
                 Some(Ok(call)) => return Some(call),
-                Some(Err(Reason::Denied | Reason::Expired | Reason::Unsupported)) => {}
+                Some(Err(Reason::Denied | Reason::Expired | Reason::Unsupported)) => {
+                    self.denied_since = Some(denied_since.unwrap_or_else(Instant::now));
+                }
                 Some(Err(_)) | None => was_away = true,
             }
             Delay::new(RETRY_PAUSE).await;
@@ -233,33 +221,15 @@ impl Loss {
 /// Answers the client's questions until it closes its side of the connection, or the lease runs out.
 async fn answer_client(lease: &Mutex<Lease>, client: &PolledSocket) -> Option<Loss> {
     loop {
-        let left = match time_left(lease) {
-            Ok(left) => left,
-            Err(loss) => return Some(loss),
-        };
+        let left = lease.lock().left();
+        if left.is_zero() {
+            return Some(Loss { cause: lease.lock().limit_or(Cause::Absent), is_board_free: false });
+        }
         // A timer stands still while the machine is suspended, and a lower limit shortens the lease.
         if let Some(question) = timeout(left.min(HEARTBEAT_INTERVAL), read_byte(client)).await {
             question?;
             write(client, answer().number("leftMs", lease.lock().left().as_millis()).line());
         }
-    }
-}
-
-/// Notifies the client that the board is away, again and again, and fails when the lease has run out.
-async fn report_absence(lease: &Mutex<Lease>, client: &PolledSocket) -> Result<(), Loss> {
-    loop {
-        Delay::new(HEARTBEAT_INTERVAL).await;
-        time_left(lease)?;
-        write(client, answer().flag_if("away", true).line());
-    }
-}
-
-/// Returns how long the command may still run, unless the lease has run out.
-fn time_left(lease: &Mutex<Lease>) -> Result<Duration, Loss> {
-    let mut lease = lease.lock();
-    match lease.left() {
-        Duration::ZERO => Err(Loss { cause: lease.limit_or(Cause::Absent), is_board_free: false }),
-        left => Ok(left),
     }
 }
 

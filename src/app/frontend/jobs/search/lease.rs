@@ -36,10 +36,14 @@ impl Lease {
         self.clock.elapsed(Instant::now())
     }
 
+    /// Returns the time since the latest renewal.
+    pub(super) fn silence(&mut self) -> Duration {
+        self.age().saturating_sub(self.renewed_at)
+    }
+
     /// Returns how long the command may still run.
     pub(super) fn left(&mut self) -> Duration {
-        let silence = self.age().saturating_sub(self.renewed_at);
-        lease_time(self.renewed_at, self.limit).saturating_sub(silence)
+        lease_time(self.renewed_at, self.limit).saturating_sub(self.silence())
     }
 
     /// Records the limit of a greeting. The board may rely on a lower limit as soon as it hears from the holder, but

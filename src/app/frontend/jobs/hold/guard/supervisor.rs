@@ -20,7 +20,7 @@ use crate::{
     app::frontend::{
         jobs::{
             caller::{FAILED, SIGNALLED, TIMED_OUT},
-            hold::descendants::{self, KILL_TIME},
+            hold::descendants,
         },
         json::{self, Object, Reading},
     },
@@ -34,7 +34,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// Interval between two questions to the node.
 const QUESTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the node may take for its first answer, and for each one after the command's end.
+/// How long the node may take for its first answer, and for closing the connection.
 const NODE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How long after the end of the lease the guard acts by itself. A node that works reports the loss before, with
@@ -47,8 +47,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(200);
 /// Time between SIGTERM and SIGKILL, in which a tool can leave its hardware in a safe state.
 const GRACE: Duration = Duration::from_secs(5);
 
-const _: () =
-    assert!(2 * (LEASE_SLACK.as_secs() + GRACE.as_secs() + KILL_TIME.as_secs()) < STOP_TIME.as_secs());
+const _: () = assert!(2 * (LEASE_SLACK.as_secs() + GRACE.as_secs()) < STOP_TIME.as_secs());
 
 /// The connection to the node that keeps the hold.
 pub(super) struct Node {
@@ -102,26 +101,21 @@ enum Stage {
     Terminating {
         until: Duration,
     },
+    /// `notice_at` is when the user is notified of the processes that are still there.
     Killing {
-        since: Duration,
-        /// Whether `warren hold` has failed with the names of the processes that are still there.
-        is_reported: bool,
+        notice_at: Option<Duration>,
     },
 }
 
 enum Event {
     Exited(WaitStatus),
     NoProcessLeft,
-    /// `warren hold` passes a signal on. `None` stands for one that the terminal has sent to the command too.
-    Signal(Option<Signal>),
+    /// `warren hold` passes a signal on.
+    Signal(Signal),
     /// `warren hold` is dead.
     Abandoned,
     TimeLeft(Duration),
     Lost(Loss),
-    /// The command has ended, and the board does not answer.
-    BoardAway,
-    /// The board has confirmed that the hold has outlasted the command.
-    Kept,
     NodeClosed,
 }
 
@@ -172,9 +166,9 @@ impl<'a> Supervisor<'a> {
             self.advance_stage(now);
             event = events.recv_timeout(TICK).ok();
         }
-        self.release(&events);
         let has_node_stopped = had_node && self.node.is_none();
-        Ok(Ending { code: self.exit_code(), has_node_stopped })
+        self.release(&events);
+        Ok(Ending { code: self.code_of_loss.unwrap_or(self.code_of_command), has_node_stopped })
     }
 
     /// Starts a thread for each source of events.
@@ -201,8 +195,8 @@ impl<'a> Supervisor<'a> {
                     self.stage = Stage::Settling { until: now + SETTLE_TIME };
                 }
             }
-            Event::NoProcessLeft | Event::Signal(None) | Event::BoardAway | Event::Kept => {}
-            Event::Signal(Some(signal)) => descendants::signal(self.command.as_slice(), signal),
+            Event::NoProcessLeft => {}
+            Event::Signal(signal) => descendants::signal(self.command.as_slice(), signal),
             Event::Abandoned => self.terminate(now),
             Event::TimeLeft(left) => {
                 if let Question::AskedAt(asked_at) = self.question
@@ -217,19 +211,11 @@ impl<'a> Supervisor<'a> {
             }
             Event::Lost(loss) => self.on_loss(&loss, now),
             Event::NodeClosed => {
-                self.terminate(now);
-                self.on_node_stopped();
+                let why = "the local node has stopped".into();
+                self.on_loss(&Loss { why, code: FAILED, is_board_free: false }, now);
+                self.node = None;
             }
         }
-    }
-
-    fn on_node_stopped(&mut self) {
-        self.record_loss(&Loss {
-            why: "the local node has stopped".into(),
-            code: FAILED,
-            is_board_free: false,
-        });
-        self.node = None;
     }
 
     fn open_gate(&mut self) {
@@ -264,7 +250,7 @@ impl<'a> Supervisor<'a> {
             self.terminate(now);
         } else if !matches!(self.stage, Stage::Killing { .. }) {
             // Even the command's cleaning up could disturb the next user.
-            self.stage = Stage::Killing { since: now, is_reported: false };
+            self.stage = Stage::Killing { notice_at: Some(now + GRACE) };
         }
         self.record_loss(loss);
     }
@@ -295,18 +281,17 @@ impl<'a> Supervisor<'a> {
         match self.stage {
             Stage::Settling { until } if until <= now => self.terminate(now),
             Stage::Terminating { until } if until <= now => {
-                self.stage = Stage::Killing { since: now, is_reported: false };
+                self.stage = Stage::Killing { notice_at: Some(now + GRACE) };
             }
             _ => {}
         }
-        let Stage::Killing { since, is_reported } = self.stage else { return };
+        let Stage::Killing { notice_at } = self.stage else { return };
         let processes = self.processes();
-        descendants::kill(&processes, now.saturating_sub(since));
-        if !is_reported && since + KILL_TIME <= now {
-            self.stage = Stage::Killing { since, is_reported: true };
-            self.notify(&descendants::describe_survivors(&processes));
-            let code = self.code_of_loss.unwrap_or(FAILED);
-            send_report(self.link, Object::new().number("code", code).flag_if("stays", true));
+        descendants::signal(&processes, Signal::KILL);
+        if notice_at.is_some_and(|at| at <= now) {
+            self.stage = Stage::Killing { notice_at: None };
+            let numbers: Vec<String> = processes.iter().map(Pid::to_string).collect();
+            self.notify(&format!("waiting for processes that cannot be killed: {}", numbers.join(" ")));
         }
     }
 
@@ -316,46 +301,18 @@ impl<'a> Supervisor<'a> {
         if processes.is_empty() { Vec::from_iter(self.command) } else { processes }
     }
 
-    /// Has the node release the board, and waits until it closes the connection. A command's success counts only if
-    /// the board confirms the hold, so only that waits for a board that is away.
+    /// Has the node release the board, and waits until it closes the connection. It may report a loss before.
     fn release(&mut self, events: &Receiver<Event>) {
         let Some(node) = &self.node else { return };
         // If the node has stopped, reading reports that.
         let _ = node.socket.shutdown(Shutdown::Write);
-        let board = node.board.clone();
-        // A node without leases cannot ask the board.
-        let mut is_confirmed = !node.has_lease;
-        let mut is_waiting = false;
-        while let Ok(event) = events.recv_timeout(NODE_PATIENCE) {
-            match event {
-                Event::Kept => is_confirmed = true,
-                Event::Lost(loss) => self.record_loss(&loss),
-                Event::BoardAway if self.exit_code() != 0 => break,
-                Event::BoardAway if !is_waiting => {
-                    is_waiting = true;
-                    self.notify(&format!("the command has ended; waiting for {board} to confirm the hold"));
-                }
-                Event::Signal(_) | Event::Abandoned if is_waiting => break,
-                Event::NodeClosed => {
-                    if !is_confirmed && self.code_of_loss.is_none() {
-                        self.on_node_stopped();
-                    }
-                    break;
-                }
-                _ => {}
+        loop {
+            match events.recv_timeout(NODE_PATIENCE) {
+                Ok(Event::Lost(loss)) => self.record_loss(&loss),
+                Ok(Event::NodeClosed) | Err(_) => return,
+                Ok(_) => {}
             }
         }
-        if !is_confirmed && self.exit_code() == 0 {
-            self.code_of_loss = Some(FAILED);
-            self.notify(&format!(
-                "{board} has not confirmed that the hold has lasted until the command's end"
-            ));
-        }
-    }
-
-    /// Returns the exit code for `warren hold`.
-    fn exit_code(&self) -> u8 {
-        self.code_of_loss.unwrap_or(self.code_of_command)
     }
 
     fn notify(&self, notice: &str) {
@@ -385,7 +342,9 @@ fn reap(mut command: Option<Pid>, events: &SyncSender<Event>) -> Option<()> {
 
 fn read_signals(link: impl BufRead, events: &SyncSender<Event>) -> Option<()> {
     for number in link.bytes().map_while(Result::ok) {
-        events.send(Event::Signal(Signal::from_named_raw(number.into()))).ok()?;
+        if let Some(signal) = Signal::from_named_raw(number.into()) {
+            events.send(Event::Signal(signal)).ok()?;
+        }
     }
     events.send(Event::Abandoned).ok()
 }
@@ -394,8 +353,6 @@ fn read_node(answers: impl BufRead, events: &SyncSender<Event>) -> Option<()> {
     for answer in answers.lines().map_while(|line| json::read(&line.ok()?)) {
         let event = match answer.number("leftMs") {
             Some(left_ms) => Event::TimeLeft(Duration::from_millis(left_ms as u64)),
-            None if answer.has("away") => Event::BoardAway,
-            None if answer.has("kept") => Event::Kept,
             None => Event::Lost(Loss {
                 why: answer.text("lost").into(),
                 code: if answer.has("timedOut") { TIMED_OUT } else { FAILED },
