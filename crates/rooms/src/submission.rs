@@ -19,7 +19,7 @@ pub struct SendMode {
     pub uses_outbox: bool,
 }
 
-/// What becomes of messages while no receiver is online, unless they wait in the outbox.
+/// The handling of messages while no receiver is online, unless they wait in the outbox.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IfAlone {
     /// They wait for a peer that has just disconnected, and are otherwise refused.
